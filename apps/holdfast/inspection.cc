@@ -54,8 +54,7 @@ std::string log_without_secrets(const std::string& log, const config::ServerConf
   for (const absl::string_view piece : absl::StrSplit(log, '\n', absl::SkipEmpty())) {
     const std::string_view line(piece.data(), piece.size());
     const std::string lower = ascii_lower(line);
-    const bool secret =
-        std::ranges::any_of(words, [&](const std::string& word) { return lower.find(word) != std::string::npos; });
+    const bool secret = std::ranges::any_of(words, [&](const std::string& word) { return lower.contains(word); });
     text += secret ? "(left out, because it may contain a secret)" : line;
     text += '\n';
   }

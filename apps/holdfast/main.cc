@@ -143,7 +143,7 @@ absl::Status start_error(const absl::Status& status, const config::ServerConfig&
   if (!absl::IsPermissionDenied(status)) return status;
   for (const std::string& directory : {config.data_dir, config.wal_dir}) {
     if (directory.empty()) continue;
-    if (text.find(directory) == std::string::npos && text.find("data directory") == std::string::npos) continue;
+    if (!text.contains(directory) && !text.contains("data directory")) continue;
     const std::string owner = os::explain_file_owner(directory, geteuid());
     if (!owner.empty()) return with_reason(owner);
   }

@@ -29,7 +29,7 @@ constexpr env::Duration kArrivalTimeout = std::chrono::seconds(6);
 constexpr int kAttempts = 3;
 constexpr env::Duration kRetryPause = std::chrono::milliseconds(400);
 
-bool has_text(const absl::Status& status, std::string_view part) { return message(status).find(part) != part.npos; }
+bool has_text(const absl::Status& status, std::string_view part) { return message(status).contains(part); }
 
 std::string name_of(const MemberRecord& member) { return member.name.empty() ? hex_id(member.id.value) : member.name; }
 
@@ -283,13 +283,13 @@ class PeerCheck {
       const MemberRecord self{.id = task_.self, .peer_urls = {url}};
       const absl::Status status = query_all(&RemoteCluster::get_versions, {self}).get().at(self.id).status();
       const std::string_view text = message(status);
-      if (text.find("status 503") != text.npos) return;
+      if (text.contains("status 503")) return;
       const auto address = peer::parse_address(url);
       const bool is_local = address && net::Listener(io_, {.address = address->name}, quiet_).bind().ok();
       const std::string finding =
           fmt::format("peers connect to this member at {}, which doesn't reach --listen-peer-urls: {}", url, text);
       // check_own_handshakes() explains errors of certificates.
-      if (!tls_.auto_tls && address && address->tls && !means_absent(status) && text.find("first record") == text.npos)
+      if (!tls_.auto_tls && address && address->tls && !means_absent(status) && !text.contains("first record"))
         continue;
       is_local ? report_.problem(finding) : report_.warning(finding);
     }

@@ -170,7 +170,7 @@ void resolve_listen_address(std::string& host) {
   const std::vector<std::string> addresses = required(net::SystemNameResolver().addresses(host));
   for (const std::string& address : addresses) {
     host = address;
-    if (address.find(':') == std::string::npos) return;
+    if (!address.contains(':')) return;
   }
 }
 

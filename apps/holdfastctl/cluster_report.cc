@@ -118,7 +118,7 @@ void read_pages(const client::Options& options, env::Duration timeout, doctor::M
   auto page = get_page(report.endpoint, "/metrics", options, timeout);
   if (!page.ok() || page->status != 200) return;
   // A load balancer may have led this connection to another member.
-  if (report.responds() && page->body.find("etcd_server_id{") != std::string::npos &&
+  if (report.responds() && page->body.contains("etcd_server_id{") &&
       page->body.find(doctor::id_metric(report.status.header().member_id())) == std::string::npos)
     return;
   report.metrics_page = std::move(page->body);

@@ -16,7 +16,7 @@ std::string quota_line(const QuotaRule& rule) {
   std::vector<std::string> notes;
   if (rule.is_reserved()) notes.emplace_back("reserved");
   if (rule.only_warns()) notes.emplace_back("only warns");
-  if (rule.pattern().find('*') != std::string::npos && !rule.fullest_prefix().empty())
+  if (rule.pattern().contains('*') && !rule.fullest_prefix().empty())
     notes.push_back("fullest: " + utl::printable_key(rule.fullest_prefix()));
   if (!rule.problem().empty()) notes.push_back(rule.problem());
   return fmt::format("{:>7} {:>7} {:>7} {:>6}  {}{}\n", human_bytes(rule.bytes()),

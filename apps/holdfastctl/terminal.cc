@@ -95,7 +95,7 @@ int wait_for_child(pid_t child, std::vector<pid_t> spared, const std::function<b
 }
 
 std::string spawn_error(const std::string& program, int error) {
-  if (error == ENOENT && program.find('/') == std::string::npos)
+  if (error == ENOENT && !program.contains('/'))
     return fmt::format("exec: {}: executable file not found in $PATH", go_quote(program));
   return fmt::format("fork/exec {}: {}", program, std::strerror(error));
 }

@@ -24,7 +24,7 @@ struct KeySelection {
 
   bool contains(const std::string& key) const {
     const auto matches = [&](const std::string& pattern) {
-      return key.find('\0') == std::string::npos && fnmatch(pattern.c_str(), key.c_str(), FNM_PATHNAME) == 0;
+      return !key.contains('\0') && fnmatch(pattern.c_str(), key.c_str(), FNM_PATHNAME) == 0;
     };
     return std::ranges::count(keys, key) != 0 || std::ranges::any_of(patterns, matches) ||
            std::ranges::any_of(prefixes, [&](const std::string& prefix) { return key.starts_with(prefix); });

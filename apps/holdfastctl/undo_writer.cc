@@ -51,7 +51,7 @@ struct UndoWriter {
     if (response.ok() && response->succeeded()) {
       for (const UndoWrite& each : batch) changed.insert(each.key);
     } else if (!response.ok() && !absl::IsInvalidArgument(status) && !is(status, EtcdError::lease_not_found) &&
-               message(status).find("larger than max") == std::string_view::npos) {
+               !message(status).contains("larger than max")) {
       fail(error_text(status),
            is(status, EtcdError::no_space) || limits::is_quota_refusal(status) ? kNoSpaceAdvice : "");
     } else if (batch.size() > 1) {

@@ -257,8 +257,7 @@ void CertificateDirectory::write_revocation_list(const std::string& member) {
 
 // Returns the paths of the certificates that an argument of revoke() stands for.
 std::vector<std::string> CertificateDirectory::find_certificates(const std::string& name) {
-  if (std::error_code ignored; name.find('/') != std::string::npos && std::filesystem::is_regular_file(name, ignored))
-    return {name};
+  if (std::error_code ignored; name.contains('/') && std::filesystem::is_regular_file(name, ignored)) return {name};
   std::vector<std::string> paths;
   for (const std::string& holder : {"members/" + name, "clients/" + name, name}) {
     std::vector<std::string> files = names_in(kIssued + holder);

@@ -139,7 +139,7 @@ Revision choose_revision(const BackupFlags& options, const backup::Catalog& cata
   if (options.keeps_revision) return Revision(0);
   const Revision fresh = backup::revision_for_restore(
       catalog, options.access.manifest(), options.access.console.clock.unix_nanoseconds(), os::SystemRandom().next());
-  if (options.new_revision == 0 && options.member.initial_cluster.find(',') == std::string::npos) return fresh;
+  if (options.new_revision == 0 && !options.member.initial_cluster.contains(',')) return fresh;
   const Revision given(static_cast<int64_t>(options.new_revision));
   if (given < backup::revision_after(catalog))
     refuse_flags(
@@ -152,7 +152,7 @@ void restore_backup(BackupFlags& options) {
   Console& console = access.console;
   if (options.output.empty() == options.member.dir.path.empty()) refuse_flags("specify either --data-dir or --output");
   const backup::RestoreTarget target = access.target();
-  if (access.is_time_relative() && options.member.initial_cluster.find(',') != std::string::npos)
+  if (access.is_time_relative() && options.member.initial_cluster.contains(','))
     refuse_flags("all members must restore the same point in time; give each --to-time=" +
                  utc_text(target.time.value_or(0)));
   if (!options.output.empty() && expect_value(console.files.exists(options.output)))

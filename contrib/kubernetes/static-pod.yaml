@@ -26,7 +26,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: etcd:3.7.5-holdfast.2  # kubeadm reads the tag as etcd's version
+      image: etcd:3.7.5-holdfast.3  # kubeadm reads the tag as etcd's version
       imagePullPolicy: IfNotPresent
       command:
         - etcd

@@ -213,8 +213,7 @@ Machine::Machine(World world, Address address, Role role, cluster::MemberConfig 
   }
   config_.client_memory = &client_memory_;
   disk_.on_rename([this](std::string_view from) {
-    if (from.find(".import-") != from.npos && !from.ends_with("-lock") && !from.ends_with(".successor"))
-      ++snapshots_installed_;
+    if (from.contains(".import-") && !from.ends_with("-lock") && !from.ends_with(".successor")) ++snapshots_installed_;
   });
 }
 

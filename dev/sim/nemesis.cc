@@ -210,7 +210,7 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
     return true;
   }
   // It has another member's volume, and a list that names none of that member's peers.
-  if (knobs_.config.is_auto() && !machine.has_had_data() && message.find("looks like a copy") != message.npos) {
+  if (knobs_.config.is_auto() && !machine.has_had_data() && message.contains("looks like a copy")) {
     machine.wipe();
     restart_later(machine);
     return true;
@@ -246,14 +246,13 @@ env::Duration Nemesis::latency(Machine& machine, const DiskOperation& operation)
   const bool sync = operation.action == DiskAction::sync || operation.action == DiskAction::sync_directory;
   if (sync && !p.stalls.empty() && operation.path.starts_with(p.stalls)) return stall(machine);
   // Temporary files exist only briefly.
-  const bool is_temporary = operation.path.find("/snap/tmp") != std::string_view::npos ||
-                            operation.path.find("/snap/db.") != std::string_view::npos;
+  const bool is_temporary = operation.path.contains("/snap/tmp") || operation.path.contains("/snap/db.");
   if (sync && is_temporary && std::ranges::count(corruptions_, &Nemesis::corrupt_other_file) != 0 &&
       p.latency.chance(1, 8))
     later({}, [this, &machine] {
       if (may_corrupt(machine)) corrupt_other_file(machine);
     });
-  if (sync && !corruptions_.empty() && operation.path.find("/snap/tmp") != std::string_view::npos)
+  if (sync && !corruptions_.empty() && operation.path.contains("/snap/tmp"))
     later({}, [this, &machine] { corrupt_download(machine); });
   int64_t took = p.latency.between(1'000, sync ? kSyncMax : kOtherMax);
   if (p.disk == Disk::slow) took *= kSlowFactor;

@@ -270,7 +270,7 @@ void Nemesis::corrupt_other_file(Machine& machine) {
 void Nemesis::corrupt_download(Machine& machine) {
   if (!may_corrupt(machine) || disk_random_.chance(1, 2)) return;
   for (const std::string& path : machine.disk().files_under(machine.snap_dir())) {
-    if (path.find("/snap/tmp") == std::string::npos && !path.ends_with(".snap.db")) continue;
+    if (!path.contains("/snap/tmp") && !path.ends_with(".snap.db")) continue;
     const size_t padding = machine.disk().peek(path, 0, 1 << 20).rfind("....");
     if (padding == std::string::npos) continue;
     note(FaultKind::corrupt_other_file, "a download is corrupted", machine.name());

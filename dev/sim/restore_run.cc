@@ -54,7 +54,7 @@ class RestoreRun final : public ClusterRun {
   void on_ended(Machine& machine, const std::string& message) override {
     log_.warn("exited", {{"member", machine.name()}, {"message", message}});
     // A restore is abandoned if another member is down when it ends.
-    if (message != kPowerCut && message.find("during the restore") == std::string::npos)
+    if (message != kPowerCut && !message.contains("during the restore"))
       violate(fmt::format("{} exited: {}", machine.name(), message));
     start_soon(machine);
   }

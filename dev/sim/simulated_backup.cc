@@ -75,7 +75,7 @@ absl::Status SimulatedBackup::change(const std::function<void()>& request) {
 void SimulatedBackup::damage() {
   auto& [name, bytes] = *std::next(objects_.begin(), static_cast<ptrdiff_t>(random_.below(objects_.size())));
   const auto is_copy = [&name = name](const auto& each) { return each.first.ends_with("/" + name); };
-  if (bytes.empty() || (name.find("manifest") != std::string::npos && std::ranges::none_of(objects_, is_copy))) return;
+  if (bytes.empty() || (name.contains("manifest") && std::ranges::none_of(objects_, is_copy))) return;
   switch (random_.below(4)) {
     case 0:
       return void(objects_.erase(std::string(name)));
@@ -127,7 +127,7 @@ Verdict SimulatedBackup::check_members(const std::vector<std::unique_ptr<Machine
 }
 
 bool SimulatedBackup::has_log_objects() const {
-  return std::ranges::any_of(objects_, [](const auto& each) { return each.first.find("/log/") != std::string::npos; });
+  return std::ranges::any_of(objects_, [](const auto& each) { return each.first.contains("/log/"); });
 }
 
 bool SimulatedBackup::can_restore(Revision revision, bool reads) {

@@ -15,8 +15,7 @@ bool is_compressible(std::string_view value) {
   constexpr size_t kBytesMin = 256, kHeadBytes = 512;  // the object follows its key
   const std::string_view head = value.substr(0, kHeadBytes);
   return value.size() >= kBytesMin && value.size() + kChecksumBytes <= UINT16_MAX &&
-         (head.find(kKubernetesProtobufMagic) != std::string_view::npos ||
-          head.find(R"({"apiVersion":)") != std::string_view::npos);
+         (head.contains(kKubernetesProtobufMagic) || head.contains(R"({"apiVersion":)"));
 }
 
 bool compress_record(std::string_view key, std::string_view value, uint32_t checksum, std::string& stored) {

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <array>
+#include <bit>
 #include <compare>
 #include <cstddef>
 #include <cstdint>
@@ -92,7 +93,7 @@ class RevisionKeyBytes {
 
  private:
   static void store_be64(char* to, uint64_t v) {
-    v = __builtin_bswap64(v);
+    v = std::byteswap(v);
     std::memcpy(to, &v, sizeof v);
   }
   char bytes_[kTombstoneKeyBytes];
@@ -105,8 +106,8 @@ inline bool parse_revision_key(std::string_view bytes, RevisionKey& key) {
   uint64_t main, sub;
   std::memcpy(&main, bytes.data(), 8);
   std::memcpy(&sub, bytes.data() + 9, 8);
-  key.revision.main = static_cast<int64_t>(__builtin_bswap64(main));
-  key.revision.sub = static_cast<int64_t>(__builtin_bswap64(sub));
+  key.revision.main = static_cast<int64_t>(std::byteswap(main));
+  key.revision.sub = static_cast<int64_t>(std::byteswap(sub));
   key.tombstone = bytes.size() == kTombstoneKeyBytes;
   if (key.tombstone && bytes[17] != 't') return false;
   return bytes[8] == '_' && key.revision.main >= 0 && key.revision.sub >= 0;

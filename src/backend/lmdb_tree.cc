@@ -71,7 +71,7 @@ bool has_data_inside(std::string_view page, const Node& node) {
 [[gnu::always_inline]] inline bool is_before(std::string_view a, std::string_view b) {
   if (a.size() < kRevisionKeyBytes || b.size() < kRevisionKeyBytes || a[8] != b[8]) return a < b;
   const size_t at = load<uint64_t>(a) != load<uint64_t>(b) ? 0 : 9;
-  const uint64_t x = __builtin_bswap64(load<uint64_t>(&a[at])), y = __builtin_bswap64(load<uint64_t>(&b[at]));
+  const uint64_t x = std::byteswap(load<uint64_t>(&a[at])), y = std::byteswap(load<uint64_t>(&b[at]));
   return x != y ? x < y : b.size() > kRevisionKeyBytes && a < b;
 }
 

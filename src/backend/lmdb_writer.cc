@@ -1,6 +1,7 @@
 #include "backend/lmdb_writer.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstring>
 
 #include "base/coverage_probe.h"
@@ -22,7 +23,7 @@ uint64_t fnv1a(std::string_view bytes) {
 std::string long_place(Bucket bucket, std::string_view key, uint32_t number) {
   std::string place(1, static_cast<char>(bucket));
   wire::append_be64(place, fnv1a(key));
-  number = __builtin_bswap32(number);
+  number = std::byteswap(number);
   return place.append(reinterpret_cast<const char*>(&number), sizeof number);
 }
 

@@ -33,7 +33,7 @@ absl::StatusOr<std::vector<ManifestName>> list_manifests(ObjectStore& store, con
   RETURN_IF_ERROR(files.status());
   std::vector<ManifestName> names;
   for (const std::string& file : *files) {
-    ManifestName name{0, file.find("-claim-") != std::string::npos, timeline, kManifestDirectory + file};
+    ManifestName name{0, file.contains("-claim-"), timeline, kManifestDirectory + file};
     if (file.size() == kBytes + (name.is_claim ? 6 : 0) &&
         std::from_chars(file.data(), &file[kDigits], name.generation).ptr == &file[kDigits])
       names.push_back(std::move(name));

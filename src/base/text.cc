@@ -78,9 +78,7 @@ void append_json_string(std::string& out, std::string_view text, Html html) {
 }
 
 std::string shell_word(const std::string& text) {
-  const auto is_plain = [](char c) {
-    return absl::ascii_isalnum(c) || std::string_view("-_./:,=@").find(c) != std::string_view::npos;
-  };
+  const auto is_plain = [](char c) { return absl::ascii_isalnum(c) || std::string_view("-_./:,=@").contains(c); };
   if (!text.empty() && std::ranges::all_of(text, is_plain)) return text;
   return "'" + absl::StrReplaceAll(text, {{"'", "'\\''"}}) + "'";
 }

@@ -111,7 +111,7 @@ std::string Url::port() const {
 
 std::optional<uint16_t> Url::port_number(std::optional<uint16_t> if_missing) const {
   const std::string digits = port();
-  const bool has_stray_colon = host.find(':') != std::string::npos && !host.ends_with(']');
+  const bool has_stray_colon = host.contains(':') && !host.ends_with(']');
   if (digits.empty()) return has_stray_colon && !split_host_port(host).ok() ? std::nullopt : if_missing;
   uint16_t number = 0;
   const auto [end, failure] = std::from_chars(digits.data(), digits.data() + digits.size(), number);
@@ -178,12 +178,12 @@ absl::StatusOr<HostPort> split_host_port(std::string_view text) {
     if (end + 1 != colon)
       return failure(text[end + 1] == ':' ? "too many colons in address" : "missing port in address");
     host = text.substr(1, end - 1);
-    if (host.find('[') != std::string_view::npos) return failure("unexpected '[' in address");
+    if (host.contains('[')) return failure("unexpected '[' in address");
   } else {
     host = text.substr(0, colon);
-    if (host.find(':') != std::string_view::npos) return failure("too many colons in address");
-    if (host.find('[') != std::string_view::npos) return failure("unexpected '[' in address");
-    if (text.find(']') != std::string_view::npos) return failure("unexpected ']' in address");
+    if (host.contains(':')) return failure("too many colons in address");
+    if (host.contains('[')) return failure("unexpected '[' in address");
+    if (text.contains(']')) return failure("unexpected ']' in address");
   }
   return HostPort{std::string(host), std::string(text.substr(colon + 1))};
 }

@@ -1,6 +1,7 @@
 #include "base/wire.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstring>
 #include <vector>
 
@@ -104,14 +105,14 @@ bool Reader::read_value(Field& field) {
 }
 
 void append_be64(std::string& out, uint64_t v) {
-  v = __builtin_bswap64(v);
+  v = std::byteswap(v);
   out.append(reinterpret_cast<const char*>(&v), 8);
 }
 
 uint64_t read_be64(const char* p) {
   uint64_t v;
   std::memcpy(&v, p, 8);
-  return __builtin_bswap64(v);
+  return std::byteswap(v);
 }
 
 void append_le64(std::string& out, uint64_t v) { out.append(reinterpret_cast<const char*>(&v), 8); }

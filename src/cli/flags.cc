@@ -230,7 +230,7 @@ size_t first_word(const Flags& flags, const std::vector<std::string>& arguments)
     if (argument == "--") break;
     if (argument.empty()) continue;
     if (argument[0] != '-') return i;
-    if (argument.find('=') != std::string::npos) continue;
+    if (argument.contains('=')) continue;
     // An unknown flag is taken for one with a value, as in cobra.
     const bool is_long = argument.starts_with("--");
     if (!is_long && argument.size() != 2) continue;

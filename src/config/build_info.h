@@ -8,7 +8,7 @@
 
 namespace holdfast::config {
 
-extern const std::string_view kHoldfastVersion;  // "0.2.0"
+extern const std::string_view kHoldfastVersion;  // "0.2.1"
 #if defined(__aarch64__)
 inline constexpr std::string_view kPlatform = "linux/arm64";
 #else

@@ -342,7 +342,7 @@ void settle_defaults(ServerConfig& config, const ProcessEnvironment& process_env
 absl::Status with_location(const absl::Status& error, const ServerConfig& config) {
   if (config.config_file.empty()) return error;
   std::string text = fmt::format("{} (in {}", message(error), config.config_file);
-  const auto mentions = [&](const std::string& word) { return message(error).find(word) != std::string_view::npos; };
+  const auto mentions = [&](const std::string& word) { return message(error).contains(word); };
   for (const auto& [name, line] : config.file_lines)
     if (const ServerFlag* flag = find_flag(name);
         flag != nullptr && (mentions("-" + name) || mentions(go_quote(value_text(*flag, config)))))

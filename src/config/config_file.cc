@@ -350,7 +350,7 @@ class FileReader {
     const ServerFlag* nearest = nearest_flag(entry.key);
     std::string hint = nearest != nullptr ? fmt::format("did you mean {}?", place_in_file(*nearest)) : "remove it";
     if (is_tls_section(prefix)) {
-      if (nearest != nullptr && nearest->file_key.find('/') != std::string_view::npos)
+      if (nearest != nullptr && nearest->file_key.contains('/'))
         hint = fmt::format("did you mean `{}`?", nearest->file_key.substr(nearest->file_key.rfind('/') + 1));
       return invalid_argument(fmt::format("unknown key `{}`; {}", path, hint));
     }

@@ -150,7 +150,7 @@ absl::Status check_bootstrap(ServerConfig& config) {
     return refuse("--members-file needs --initial-cluster-state=auto");
   if (!config.members_file.empty() && config.explicitly_set.contains("initial-cluster"))
     return refuse("--members-file and --initial-cluster can't both be set");
-  if (config.listen_peer_urls.empty() && (state != "new" || config.initial_cluster.find(',') != std::string::npos ||
+  if (config.listen_peer_urls.empty() && (state != "new" || config.initial_cluster.contains(',') ||
                                           !discovery.srv_domain.empty() || !discovery.endpoints.empty()))
     return refuse("--listen-peer-urls=none is only for a single member with --initial-cluster-state=new");
   const int ways = static_cast<int>(!config.initial_cluster.empty()) + static_cast<int>(!discovery.srv_domain.empty()) +
@@ -164,7 +164,7 @@ absl::Status check_bootstrap(ServerConfig& config) {
   if (std::any_of(discovery.endpoints.begin(), discovery.endpoints.end(), is_blank))
     return refuse("--discovery-endpoints must not contain empty endpoints");
   if (std::ranges::any_of(discovery.endpoints, [](const std::string& endpoint) {
-        return !endpoint.starts_with("unix") && endpoint.find('@') != std::string::npos;
+        return !endpoint.starts_with("unix") && endpoint.contains('@');
       }))
     return refuse("--discovery-endpoints must not contain a user; use --discovery-user and --discovery-password");
   return absl::OkStatus();

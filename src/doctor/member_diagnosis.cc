@@ -33,7 +33,7 @@ bool is_auto(const ClusterReport& cluster) {
 }
 
 bool mentions(const std::string& cause, std::initializer_list<std::string_view> words) {
-  return std::ranges::any_of(words, [&](std::string_view word) { return cause.find(word) != std::string::npos; });
+  return std::ranges::any_of(words, [&](std::string_view word) { return cause.contains(word); });
 }
 
 // `reason` is what a member waits for.

@@ -155,8 +155,7 @@ absl::Status GrpcRequestHead::decode_binary_fields() {
 }
 
 std::optional<GrpcHttpRefusal> refuse_malformed_grpc(const http::HttpRequest& request) {
-  if (request.version != 20 ||
-      request.field("content-type").value_or("").find("application/grpc") == std::string_view::npos)
+  if (request.version != 20 || !request.field("content-type").value_or("").contains("application/grpc"))
     return std::nullopt;
   if (request.method != "POST")
     return GrpcHttpRefusal{405, fmt::format("invalid gRPC request method {}", go_quote(request.method))};

@@ -63,7 +63,7 @@ QueryPairs parse_query(std::string_view query) {
     const size_t end = query.find('&');
     std::string_view pair = query.substr(0, end);
     query = end == std::string_view::npos ? std::string_view() : query.substr(end + 1);
-    if (pair.empty() || pair.find(';') != std::string_view::npos) continue;
+    if (pair.empty() || pair.contains(';')) continue;
     const size_t equals = pair.find('=');
     auto name = unescape(pair.substr(0, equals), Plus::space);
     auto value = unescape(equals == std::string_view::npos ? std::string_view() : pair.substr(equals + 1), Plus::space);
@@ -89,7 +89,7 @@ std::string escape_path(std::string_view path) {
   std::string out;
   for (const char c : path) {
     const bool alphanumeric = (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-    if (alphanumeric || kKept.find(c) != std::string_view::npos)
+    if (alphanumeric || kKept.contains(c))
       out += c;
     else
       out += fmt::format("%{:02X}", static_cast<unsigned char>(c));

@@ -66,7 +66,7 @@ std::string_view Cursor::take_token() {
     for (at_ += 1 + plain_prefix(json_.substr(at_ + 1)); json_[at_] != '"'; ++at_)
       if (json_[at_] == '\\') ++at_;
     ++at_;
-  } else if (kMarks.find(first) != std::string_view::npos) {
+  } else if (kMarks.contains(first)) {
     ++at_;
   } else {
     at_ = std::min(json_.find_first_of(" \t\r\n,]}", at_), json_.size());

@@ -187,7 +187,7 @@ bool Scanner::step(char c) {
       if (c == 'u') {
         matched_ = 0;
         state_ = State::in_string_u;
-      } else if (std::string_view("bfnrt\\/\"").find(c) == std::string_view::npos) {
+      } else if (!std::string_view("bfnrt\\/\"").contains(c)) {
         return fail(c, "in string escape code");
       }
       return true;

@@ -46,12 +46,10 @@ std::string_view find_field(std::string_view message, uint32_t number) {
 bool is_being_deleted(std::string_view value) {
   constexpr uint32_t kTypeMeta = 1, kKind = 2, kRaw = 2, kMetadata = 1, kDeletionTimestamp = 9;
   const std::string_view field = value.starts_with('{') ? R"("deletionTimestamp":")" : "deletionTimestamp\x54";
-  if (!value.starts_with(kKubernetesProtobufMagic)) return value.find(field) != std::string_view::npos;
+  if (!value.starts_with(kKubernetesProtobufMagic)) return value.contains(field);
   value.remove_prefix(kKubernetesProtobufMagic.size());
   // An eviction first sets this condition. Jobs name it in their failure policy.
-  if (find_field(find_field(value, kTypeMeta), kKind) == "Pod" &&
-      value.find("DisruptionTarget") != std::string_view::npos)
-    return true;
+  if (find_field(find_field(value, kTypeMeta), kKind) == "Pod" && value.contains("DisruptionTarget")) return true;
   return !find_field(find_field(find_field(value, kRaw), kMetadata), kDeletionTimestamp).empty();
 }
 
@@ -89,7 +87,7 @@ absl::Status parse_pattern(PrefixRule& rule) {
     return invalid_argument(
         fmt::format("a prefix has at most {} bytes and {} wildcards", kPatternBytesMax, kWildcardsMax));
   for (const std::string& part : parts) {
-    if (part.find('*') != std::string::npos || (&part != &parts.back() && !part.empty() && !part.ends_with('/')))
+    if (part.contains('*') || (&part != &parts.back() && !part.empty() && !part.ends_with('/')))
       return invalid_argument("a * must match a whole path component, as in /tenants/*/");
     std::string& bytes = rule.parts.emplace_back();
     for (std::string_view rest = part; !rest.empty();) {
@@ -214,7 +212,7 @@ absl::StatusOr<PrefixRules> PrefixRules::parse(std::string_view text) {
 }
 
 absl::Status PrefixRules::add_line(const std::vector<std::string>& words, int number) {
-  if (words.size() == 2 && words[0] == "preset" && words[1].find('=') == std::string::npos) {
+  if (words.size() == 2 && words[0] == "preset" && !words[1].contains('=')) {
     has_preset_ = true;
     return words[1] == "kubernetes" ? absl::OkStatus() : invalid_argument("the only preset is kubernetes");
   }

@@ -46,8 +46,7 @@ struct Outline {
     text.append(name).append(name == "-" ? "" : ":").append(value.empty() ? "" : " ").append(value);
   }
   void add_bytes(size_t depth, std::string_view name, std::string_view bytes) {
-    if (bytes.find('\n') == std::string_view::npos || !is_printable(bytes, "\n\t"))
-      return add(depth, name, scalar_text(bytes));
+    if (!bytes.contains('\n') || !is_printable(bytes, "\n\t")) return add(depth, name, scalar_text(bytes));
     add(depth, name, "|");
     for (size_t end = 0; !bytes.empty() && !is_full(); bytes.remove_prefix(std::min(bytes.size(), end + 1))) {
       end = std::min(bytes.size(), bytes.find('\n'));
@@ -278,7 +277,7 @@ bool indent_json(std::string_view text, TypeMeta& type, Outline& out) {
       out.text += c;
       continue;
     }
-    if (kWhiteSpace.find(c) != std::string_view::npos) continue;
+    if (kWhiteSpace.contains(c)) continue;
     const bool opens = c == '{' || c == '[', closes = c == '}' || c == ']';
     depth -= closes;
     if (needs_line != closes) out.text.append("\n").append(2 * std::min(depth, kValueDepthMax), ' ');
@@ -314,7 +313,7 @@ std::string_view write_text(std::string_view value, TypeMeta& type, Outline& out
 bool embeds_secret(std::string_view text) {
   const std::string bare = absl::StrReplaceAll(absl::string_view(text.data(), text.size()),
                                                {{"\"", ""}, {"'", ""}, {"\\", ""}, {" ", ""}, {"metadata", ""}});
-  const auto has = [&](const char* part) { return bare.find(part) != std::string::npos; };
+  const auto has = [&](const char* part) { return bare.contains(part); };
   return has("kind:Secret") && (has("data:") || has("stringData:"));
 }
 
@@ -327,10 +326,9 @@ DecodedValue decode_value(std::string_view key, std::string_view value, Secrets 
   if (!type.kind.empty() && !type.version.empty())
     decoded.kind = scalar_text(abbreviate(type.version + " " + type.kind, kKindBytesMax));
   // Its annotations may repeat the data, so nothing of a secret is shown.
-  decoded.is_hidden =
-      secrets == Secrets::hidden && decoded.format != "encrypted" &&
-      (type.kind == "Secret" || type.kind == "SecretList" || key.starts_with("secrets/") ||
-       key.find("/secrets/") != std::string_view::npos || embeds_secret(decoded.format == "CBOR" ? out.text : value));
+  decoded.is_hidden = secrets == Secrets::hidden && decoded.format != "encrypted" &&
+                      (type.kind == "Secret" || type.kind == "SecretList" || key.starts_with("secrets/") ||
+                       key.contains("/secrets/") || embeds_secret(decoded.format == "CBOR" ? out.text : value));
   if (!decoded.is_hidden)
     decoded.text =
         out.is_full() ? abbreviate(out.text, text_bytes_max) + "\n(the rest is left out)" : std::move(out.text);

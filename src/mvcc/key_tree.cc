@@ -1,6 +1,7 @@
 #include "mvcc/key_tree.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstring>
 #include <span>
 #include <utility>
@@ -29,7 +30,7 @@ uint32_t head_of(std::string_view key, size_t skip) {
   if (key.size() >= skip + 4) {
     uint32_t head;
     std::memcpy(&head, key.data() + skip, 4);
-    return __builtin_bswap32(head);
+    return std::byteswap(head);
   }
   uint32_t head = 0;
   for (size_t i = 0; i < 4; ++i) head = head << 8 | (skip + i < key.size() ? static_cast<uint8_t>(key[skip + i]) : 0);

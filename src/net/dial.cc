@@ -66,7 +66,7 @@ class Dial : public std::enable_shared_from_this<Dial> {
  private:
   const std::string& host() const { return target_.proxy ? target_.proxy->host : target_.address; }
   std::string server() const {
-    const bool is_v6 = target_.address.find(':') != std::string::npos;
+    const bool is_v6 = target_.address.contains(':');
     return fmt::format("{}:{}", is_v6 ? '[' + target_.address + ']' : target_.address, target_.port);
   }
 

@@ -32,7 +32,7 @@ bool is_in_network(const ip::address_v6& address, const std::string& network) {
   const auto first = as_v6(network.substr(0, slash));
   uint32_t bits = 0;
   if (!first || !absl::SimpleAtoi(network.substr(slash + 1), &bits) || bits > 128) return false;
-  if (network.find(':') == std::string::npos) bits += 96;
+  if (!network.contains(':')) bits += 96;
   const auto prefix = [bits](const ip::address_v6& of) {
     return ip::network_v6(of, static_cast<uint16_t>(bits)).network();
   };
@@ -43,7 +43,7 @@ bool is_in_network(const ip::address_v6& address, const std::string& network) {
 bool is_excepted(const std::string& entry, const std::string& host, uint16_t port) {
   if (entry == "*") return true;
   const auto address = as_v6(host);
-  if (entry.find('/') != std::string::npos) return address && is_in_network(*address, entry);
+  if (entry.contains('/')) return address && is_in_network(*address, entry);
   const Url url = split_url(entry);
   const HostPort wanted{url.hostname(), url.port()};
   if (wanted.host.empty() || (!wanted.port.empty() && wanted.port != std::to_string(port))) return false;
@@ -64,8 +64,7 @@ std::optional<HttpsProxy> parse_proxy(std::string_view text) {
   HttpsProxy proxy;
   proxy.is_plain_http = url.scheme.empty() || url.scheme == "http";
   if (!url.user.empty())
-    proxy.credentials =
-        percent_decode(url.user.substr(0, url.user.size() - 1)) + (url.user.find(':') == std::string::npos ? ":" : "");
+    proxy.credentials = percent_decode(url.user.substr(0, url.user.size() - 1)) + (url.user.contains(':') ? "" : ":");
   proxy.host = url.hostname();
   proxy.port = *port;
   return proxy;

@@ -253,7 +253,7 @@ std::string_view reason(int status) {
 
 // Returns the question that asks for the address families in `example`.
 Question question_like(const DnsRecords& example) {
-  const auto is_v6 = [](const std::string& address) { return address.find(':') != std::string::npos; };
+  const auto is_v6 = [](const std::string& address) { return address.contains(':'); };
   if (std::ranges::none_of(example, is_v6)) return Question::ipv4;
   return std::ranges::all_of(example, is_v6) ? Question::ipv6 : Question::both_families;
 }

@@ -41,7 +41,7 @@ std::vector<CodeSegment> code_of(const char* begin, const char* end,
   if (begin != nullptr) return {{.begin = reinterpret_cast<uintptr_t>(begin), .end = reinterpret_cast<uintptr_t>(end)}};
   std::vector<CodeSegment> segments = code_segments();
   std::erase_if(segments, [&](const CodeSegment& segment) {
-    return std::ranges::none_of(libraries, [&](auto name) { return segment.path.find(name) != std::string::npos; });
+    return std::ranges::none_of(libraries, [&](auto name) { return segment.path.contains(name); });
   });
   return segments;
 }

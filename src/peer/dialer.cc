@@ -15,7 +15,7 @@ std::optional<DialAddress> socket_address(DialAddress address, std::string_view 
   address.unix_path = path;
   const std::string_view file = path.substr(path.rfind('/') + 1);
   address.name = file.substr(0, file.rfind(':'));
-  address.host = path.find('/') == std::string_view::npos ? std::string(path) : "localhost";
+  address.host = path.contains('/') ? "localhost" : std::string(path);
   return address;
 }
 

@@ -159,7 +159,7 @@ std::string health_json(int64_t unix_nanoseconds) {
 }
 
 std::optional<int64_t> parse_health(std::string_view json) {
-  if (json.find("\"OK\":true") == std::string_view::npos) return std::nullopt;
+  if (!json.contains("\"OK\":true")) return std::nullopt;
   constexpr std::string_view kNow = "\"Now\":\"";
   const size_t at = json.find(kNow);
   if (at == std::string_view::npos) return std::nullopt;

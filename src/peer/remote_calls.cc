@@ -129,7 +129,7 @@ void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision r
   http.body = hash_request_json(revision);
   send_request(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (!response.ok()) return done(response.status());
-    const auto says = [&](std::string_view words) { return response->body.find(words) != std::string::npos; };
+    const auto says = [&](std::string_view words) { return response->body.contains(words); };
     if (response->status == 400 && says(text(EtcdError::compacted))) return done(error(EtcdError::compacted));
     if (response->status == 400 && says(text(EtcdError::future_rev))) return done(error(EtcdError::future_rev));
     if (response->status == 412 && says(kClusterIdMismatch)) return done(error(EtcdError::cluster_id_mismatch));
@@ -166,7 +166,7 @@ void RemoteCalls::promote(const Request& request, MemberId id, const std::string
     const auto says = [&](EtcdError which) {
       std::string_view words = text(which);
       if (words.starts_with("etcdserver: ")) words.remove_prefix(12);
-      return body.find(words) != std::string::npos;
+      return body.contains(words);
     };
     switch (response->status) {
       case 200: {

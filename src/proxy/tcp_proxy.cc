@@ -18,7 +18,7 @@ using asio::ip::tcp;
 using boost::system::error_code;
 
 std::string ProxyEndpoint::address() const {
-  return host.find(':') == std::string::npos ? fmt::format("{}:{}", host, port) : fmt::format("[{}]:{}", host, port);
+  return host.contains(':') ? fmt::format("[{}]:{}", host, port) : fmt::format("{}:{}", host, port);
 }
 
 // --- EndpointBalancer ---

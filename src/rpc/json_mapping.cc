@@ -30,7 +30,7 @@ constexpr int kDepthMax = 1000;
 
 // Decodes base64 like protojson, which derives alphabet and padding from the text. Ignores line breaks.
 std::optional<std::string> decode_bytes(std::string text) {
-  const auto has = [&](char c) { return text.find(c) != std::string::npos; };
+  const auto has = [&](char c) { return text.contains(c); };
   const bool is_padded = text.size() % 4 == 0;
   if (has('\r') || has('\n')) std::erase_if(text, [](char c) { return c == '\r' || c == '\n'; });
   if (is_padded ? text.size() % 4 != 0 : has('=')) return std::nullopt;

@@ -56,7 +56,7 @@ bool is_aws_s3(const ServiceUrl& endpoint) {
   const auto is_service = [&] { return last_label() == ".s3" || last_label().starts_with(".s3-"); };
   if (!endpoint.is_tls || !(strip(".amazonaws.com") || strip(".amazonaws.com.cn"))) return false;
   strip(".vpce");
-  if (!is_service() && last_label().find('-') != std::string::npos) strip(last_label());  // the region
+  if (!is_service() && last_label().contains('-')) strip(last_label());  // the region
   strip(".dualstack");
   return is_service();
 }

@@ -74,9 +74,8 @@ std::string uri_encode(std::string_view text, Slashes slashes) {
   const std::string_view plain = slashes == Slashes::kept ? "-._~/" : "-._~";
   std::string out;
   for (const char c : text)
-    out += absl::ascii_isalnum(c) || plain.find(c) != std::string_view::npos
-               ? std::string(1, c)
-               : fmt::format("%{:02X}", static_cast<uint8_t>(c));
+    out += absl::ascii_isalnum(c) || plain.contains(c) ? std::string(1, c)
+                                                       : fmt::format("%{:02X}", static_cast<uint8_t>(c));
   return out;
 }
 

@@ -112,8 +112,7 @@ void RemoteStore::add_names(const std::vector<std::string>& keys, const std::str
                             std::set<std::string>& names) {
   for (const std::string_view key : keys) {
     const std::string_view name = key.starts_with(prefix) ? trim(key.substr(prefix.size()), "/") : "";
-    if (!name.empty() && name.size() <= backup::kNameBytesMax && name.find('/') == std::string_view::npos)
-      names.emplace(name);
+    if (!name.empty() && name.size() <= backup::kNameBytesMax && !name.contains('/')) names.emplace(name);
   }
 }
 

@@ -156,8 +156,7 @@ class S3Store final : public RemoteStore {
     const Request request{"POST", upload.key, {{"uploadId", upload.id}}, {}, body, upload.parts * kBytesPerSecondMin};
     const absl::Status status = call_for(request, "CompleteMultipartUpload").status();
     // After a lost response, some stores don't know the upload any more. Nobody else writes this name.
-    const bool was_joined = absl::IsFailedPrecondition(status) &&
-                            message(status).find("NoSuchUpload") != std::string_view::npos &&
+    const bool was_joined = absl::IsFailedPrecondition(status) && message(status).contains("NoSuchUpload") &&
                             read_range({.key = upload.key}, 0, 1).ok();
     return was_joined ? absl::OkStatus() : status;
   }

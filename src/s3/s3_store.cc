@@ -87,8 +87,7 @@ absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text) {
   url.prefix = trim(path, "/");
   if (!url.prefix.empty()) url.prefix += '/';
   for (const char* odd : {"//", "/./", "/../"})
-    if (("/" + url.prefix).find(odd) != std::string::npos)
-      return invalid_argument(fmt::format("the prefix must not contain {}", odd));
+    if (("/" + url.prefix).contains(odd)) return invalid_argument(fmt::format("the prefix must not contain {}", odd));
   if (parts.scheme == "azure") {
     url.account = std::exchange(url.bucket, url.prefix.substr(0, url.prefix.find('/')));
     url.prefix.erase(0, url.bucket.size() + 1);

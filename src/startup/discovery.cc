@@ -20,8 +20,8 @@ namespace {
 absl::StatusOr<std::string> resolve(env::NameResolver& names, const std::string& host, std::string_view port) {
   auto addresses = names.addresses(host);
   if (!addresses.ok()) return addresses.status();
-  const auto v4 = std::find_if(addresses->begin(), addresses->end(),
-                               [](const std::string& a) { return a.find(':') == std::string::npos; });
+  const auto v4 =
+      std::find_if(addresses->begin(), addresses->end(), [](const std::string& a) { return !a.contains(':'); });
   return fmt::format("{}:{}", v4 == addresses->end() ? addresses->front() : *v4, port);
 }
 
@@ -234,8 +234,7 @@ void V3Discovery::add(const DiscoveryStore::Pair& pair) {
   const auto say = [&](LogLevel level, std::string_view text) {
     if (log_.enabled(level)) log_.write(level, text, {{"memberKey", key}, {"memberInfo", urls}}, __FILE__, __LINE__);
   };
-  if (urls.find('=') == std::string::npos)
-    return say(LogLevel::warn, "invalid peer info returned from discovery service");
+  if (!urls.contains('=')) return say(LogLevel::warn, "invalid peer info returned from discovery service");
   if (std::any_of(members_.begin(), members_.end(), [&](const Registered& m) { return m.key == key; }))
     return say(LogLevel::warn, "found duplicate peer from discovery service");
   const auto place = std::find_if(members_.begin(), members_.end(),

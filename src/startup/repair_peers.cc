@@ -81,7 +81,7 @@ absl::StatusOr<wal::SnapshotRecord> restored_snapshot(env::FileSystem& files, co
   const auto names = env::list_if_present(files, directory);
   RETURN_IF_ERROR(names.status());
   for (const std::string& name : *names) {
-    if (!name.starts_with(kFirstTerm) || name.find(".snap") == std::string::npos) continue;
+    if (!name.starts_with(kFirstTerm) || !name.contains(".snap")) continue;
     const auto bytes = env::read_file(files, fmt::format("{}/{}", directory, name), kBytesMax);
     const auto snapshot = bytes.ok() ? wal::decode_snapshot_file(*bytes) : bytes.status();
     RETURN_IF_ERROR(snapshot.status());
@@ -307,8 +307,7 @@ void RepairPeers::survey(std::set<std::string> further_urls, UniqueFunction<void
           machines.push_back({urls[i]});
           if (!responses[i].ok()) {
             survey.error.Update(absl::UnavailableError(fmt::format("{}: {}", urls[i], message(responses[i].status()))));
-            if (message(responses[i].status()).find(cluster::kMalformedRepairRequest) != std::string_view::npos)
-              ++survey.old_urls;
+            if (message(responses[i].status()).contains(cluster::kMalformedRepairRequest)) ++survey.old_urls;
             continue;
           }
           // After --force-new-cluster, the removed members have a different history under the same cluster ID.

@@ -53,7 +53,7 @@ namespace {
 // Ignores a zone. An IPv4 address equals its mapped form.
 std::optional<std::array<uint8_t, 16>> parse_address(const std::string& text) {
   const std::string plain = text.substr(0, text.find('%'));
-  const std::string as_v6 = plain.find(':') == std::string::npos ? "::ffff:" + plain : plain;
+  const std::string as_v6 = plain.contains(':') ? plain : "::ffff:" + plain;
   std::array<uint8_t, 16> bytes{};
   const bool is_valid =
       plain.find_first_of(".:") != std::string::npos && inet_pton(AF_INET6, as_v6.c_str(), bytes.data()) == 1;
@@ -66,7 +66,7 @@ bool matches_host(const std::string& pattern, std::string host) {
   if (host.ends_with('.')) host.pop_back();
   // What isn't a valid host name matches only itself.
   const std::string labels = '.' + host + '.';
-  if (labels.find("..") != labels.npos || labels.find(".-") != labels.npos ||
+  if (labels.contains("..") || labels.contains(".-") ||
       labels.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_.") != labels.npos)
     return false;
   if (!pattern.starts_with("*.")) return pattern == host;

@@ -95,8 +95,8 @@ std::string hex_of(const ASN1_INTEGER* number) {
 absl::StatusOr<std::shared_ptr<EVP_PKEY>> parse_private_key(std::string_view pem) {
   for (std::string_view der : decode_pem(pem, "PRIVATE KEY").contents)
     if (EVP_PKEY* key = take_der(der, d2i_AutoPrivateKey)) return std::shared_ptr<EVP_PKEY>(key, EVP_PKEY_free);
-  return invalid_argument(pem.find("ENCRYPTED") != pem.npos ? "it is an encrypted key"
-                                                            : "it contains no private key in PEM format");
+  return invalid_argument(pem.contains("ENCRYPTED") ? "it is an encrypted key"
+                                                    : "it contains no private key in PEM format");
 }
 
 absl::StatusOr<std::shared_ptr<X509>> decode_certificate(std::string_view der) {

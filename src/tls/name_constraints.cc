@@ -13,7 +13,7 @@ namespace {
 
 // True if `text` is empty, or consists of visible labels with single dots between them.
 bool is_dotted(std::string_view text) {
-  return !text.starts_with('.') && !text.ends_with('.') && text.find("..") == text.npos &&
+  return !text.starts_with('.') && !text.ends_with('.') && !text.contains("..") &&
          std::ranges::all_of(text, absl::ascii_isgraph);
 }
 
@@ -51,7 +51,7 @@ std::optional<std::string> domain_of(const GeneralName& name) {
   } else if (name.kind == GeneralName::uri) {
     const std::string host = host_of_uri(domain).value_or("");
     domain = host.substr(0, host.rfind(':'));
-    if (host.empty() || domain.find(':') != domain.npos || holdfast::is_ip_address(domain)) return std::nullopt;
+    if (host.empty() || domain.contains(':') || holdfast::is_ip_address(domain)) return std::nullopt;
   }
   return is_dotted(domain) ? std::optional(ascii_lower(domain)) : std::nullopt;
 }
@@ -137,7 +137,7 @@ bool is_valid_subtree(const GeneralName& subtree) {
       if (bit(i) > bit(i - 1)) return false;  // the mask has a gap
     return bytes.size() == 8 || bytes.size() == 32;
   }
-  if (subtree.kind == GeneralName::email && bytes.find('@') != bytes.npos) return is_mailbox(bytes);
+  if (subtree.kind == GeneralName::email && bytes.contains('@')) return is_mailbox(bytes);
   if (subtree.kind == GeneralName::uri && holdfast::is_ip_address(bytes)) return false;
   return bytes != "." && is_dotted(bytes.substr(bytes.starts_with('.') ? 1 : 0));
 }

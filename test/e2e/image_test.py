@@ -10,7 +10,7 @@ import harness
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 BUILD = os.path.dirname(harness.PROGRAMS)
-TAG, KUBEADM_TAG = "0.2.0", "3.7.5-holdfast.2"
+TAG, KUBEADM_TAG = "0.2.1", "3.7.5-holdfast.3"
 MEGABYTE = 1_000_000
 
 

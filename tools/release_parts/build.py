@@ -15,7 +15,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 PROGRAMS = {"holdfast": "etcd", "holdfastctl": "etcdctl", "holdfastutl": "etcdutl"}  # with etcd's names for them
 MIGRATE_SCRIPT = ROOT / "apps/holdfast-migrate/holdfast-migrate"
 # Installers and kubeadm take this for etcd's version, and replace older ones. The number rises with each release.
-ETCD_VERSION = "3.7.5-holdfast.2"
+ETCD_VERSION = "3.7.5-holdfast.3"
 # By readelf's name of the machine: Debian's name of the architecture, and the kernel's.
 MACHINES = {"Advanced Micro Devices X86-64": ("amd64", "x86_64"), "AArch64": ("arm64", "aarch64")}
 

@@ -2,6 +2,6 @@ apiVersion: v2
 name: holdfast
 description: Holdfast, an etcd replacement, as a cluster that replaces lost members automatically
 type: application
-version: 0.2.0
-appVersion: 0.2.0
+version: 0.2.1
+appVersion: 0.2.1
 kubeVersion: ">=1.27.0-0"

@@ -36,7 +36,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: holdfast
-          image: holdfast:0.2.0
+          image: holdfast:0.2.1
           imagePullPolicy: IfNotPresent
           env:
             - name: ETCD_NAME
