@@ -1,5 +1,6 @@
 #include "client/async_naming.h"
 
+#include <chrono>
 #include <utility>
 
 #include "base/errors.h"
@@ -48,6 +49,8 @@ Registration::Registration(AsyncClient& client, const std::string& target, const
 
 void Registration::put() {
   if (!value_.ok()) return close([this] { report_(value_.status()); });
+  // The lease may be renewed through another member, so its expiry wouldn't end a put that a stalled member holds.
+  steps_.set_timeout(std::chrono::seconds(30));
   steps_.call(op::put(key_, *value_, session_.lease()).request_put(),
               [this](const absl::Status& status, pb::PutResponse&) {
                 if (!status.ok()) return session_.replace(status);

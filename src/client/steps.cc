@@ -11,6 +11,8 @@ namespace holdfast::client {
 namespace {
 
 constexpr int64_t kKeysPerLoad = 10'000;  // etcd counts all remaining keys for each page, so small pages are slow
+// A stalled member may answer pings, but never the read. The next attempt can go to another endpoint.
+constexpr env::Duration kPageTimeout = std::chrono::minutes(1);
 
 }  // namespace
 
@@ -113,6 +115,7 @@ void PrefixFollower::read_page() {
   if (pages_.kvs_size() != 0) request.set_key(pages_.kvs().rbegin()->key() + '\0');
   request.set_revision(pages_.header().revision());
   request.set_limit(kKeysPerLoad);
+  steps_.set_timeout(kPageTimeout);
   steps_.call(request, [this](const absl::Status& status, pb::RangeResponse& page) {
     if (!status.ok()) return restart(status);
     if (!pages_.has_header()) *pages_.mutable_header() = page.header();

@@ -5,7 +5,9 @@
 #include <chrono>
 #include <optional>
 
+#include "client/async_naming.h"
 #include "client/client.h"
+#include "client/steps.h"
 #include "test/client/fake_transport.h"
 
 namespace holdfast::client {
@@ -209,6 +211,45 @@ TEST_F(Calls, LogInElsewhereIfAMemberDoesNotRespond) {
   EXPECT_EQ(server("b").last().head.path, "/etcdserverpb.KV/Put");
   EXPECT_EQ(server("b").last().metadata("token"), "t");
   EXPECT_FALSE(put->has_value());
+}
+
+TEST_F(Calls, LoadAPrefixAgainIfAMemberDoesNotRespond) {
+  connect({"a"});
+  std::vector<absl::Status> errors;
+  PrefixFollower follower(*client, "p/",
+                          {.on_load = [](auto&) {},
+                           .on_change = [](auto&) {},
+                           .on_error = [&](const absl::Status& status) { errors.push_back(status); }});
+  transport.pass(seconds(61));
+  ASSERT_EQ(errors.size(), 1);
+  EXPECT_TRUE(absl::IsDeadlineExceeded(errors[0]));
+  ASSERT_EQ(server("a").calls.size(), 2);
+  EXPECT_FALSE(server("a").calls[0]->open());
+  EXPECT_GT(server("a").calls[1]->head.timeout, seconds(59)) << "each attempt has its own timeout";
+}
+
+TEST_F(Calls, ReportARegistrationThatGetsNoResponse) {
+  connect({"a"});
+  std::vector<absl::Status> reports;
+  Registration registration(*client, "service", {.address = "host:1"}, /*ttl_seconds=*/3600,
+                            [&](const absl::Status& status) { reports.push_back(status); });
+  transport.run();
+  pb::LeaseGrantResponse grant;
+  grant.set_id(7);
+  grant.set_ttl(3600);
+  server("a").last().respond(grant);
+  server("a").last().end(absl::OkStatus());
+  transport.pass(seconds(1));
+  pb::LeaseKeepAliveResponse renewal;
+  renewal.set_id(7);
+  renewal.set_ttl(3600);
+  for (const auto& each : server("a").calls)
+    if (each->head.path.ends_with("/LeaseKeepAlive")) each->respond(renewal);
+  transport.pass(seconds(28));
+  EXPECT_TRUE(reports.empty());
+  transport.pass(seconds(2));
+  ASSERT_FALSE(reports.empty());
+  EXPECT_TRUE(absl::IsDeadlineExceeded(reports[0]));
 }
 
 TEST_F(Calls, StopLoggingInWhenNoCallWaits) {
