@@ -53,10 +53,6 @@ class Simulation final : public ClusterRun {
   bool agree() const;
   // Largest number of leases on any member.
   size_t leases_left() const;
-  // True if corruption blocks a member's commits, and it still counts a voter that has left. It may then conclude that
-  // the quorum needs it, and delay its repair for five minutes (docs/decisions/0116). kSettleMax and
-  // kConvergeMax together must exceed that.
-  bool blocked_member_has_stale_voters() const;
   void probe(size_t machine);
   void learn_changes(mvcc::Store& store);
   void watch_backup();
@@ -252,18 +248,6 @@ size_t Simulation::leases_left() const {
   return most;
 }
 
-bool Simulation::blocked_member_has_stale_voters() const {
-  const std::vector<size_t> members = part_of_cluster();
-  const auto has_left = [&](MemberId id) {
-    return std::ranges::none_of(members, [&](size_t i) { return machines_[i]->id() == id; });
-  };
-  return std::ranges::any_of(members, [&](size_t i) {
-    if (!machines_[i]->serving()) return false;
-    auto& member = machines_[i]->member();
-    return member.backend()->waits_for_rebuild() && std::ranges::any_of(member.info().cluster()->voters(), has_left);
-  });
-}
-
 void Simulation::probe(size_t machine) {
   probing_ = true;
   workload_->probe(machine, [this](bool served) {
@@ -283,7 +267,6 @@ void Simulation::converge() {
   std::vector<size_t> members;
   while (!scheduler_.stopped() && scheduler_.now() < deadline()) {
     scheduler_.run_until(scheduler_.now() + milliseconds(100));
-    if (blocked_member_has_stale_voters()) unsettled = scheduler_.now();
     if (auto_operator_ && !auto_operator_->settled()) {
       unsettled = scheduler_.now();
       if (!auto_operator_->has_lost_majority()) had_majority = scheduler_.now();

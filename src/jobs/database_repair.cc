@@ -1,6 +1,7 @@
 #include "jobs/database_repair.h"
 
 #include <algorithm>
+#include <concepts>
 #include <utility>
 
 #include "base/coverage_probe.h"
@@ -27,7 +28,29 @@ constexpr env::Duration kAdviceDelay = std::chrono::seconds(10), kAdviceInterval
 // Naming the key of a record takes a walk over all keys.
 constexpr size_t kReportedMax = 16;
 
+// True if another voter is down, and the rest have no quorum without `self`. If all voters are up, the result is false
+// even with two of them: waiting wouldn't help, and the restart is short.
+bool quorum_needs(MemberId self, const std::vector<MemberId>& voters, std::predicate<MemberId> auto is_up) {
+  const auto others_up = std::ranges::count_if(voters, [&](MemberId id) { return id != self && is_up(id); });
+  return std::ranges::count(voters, self) != 0 && 2 * others_up <= std::ssize(voters) &&
+         others_up + 1 < std::ssize(voters);
+}
+
 }  // namespace
+
+bool peers_keep_quorum(MemberId self, ClusterId cluster, Index applied, const cluster::MemberStatuses& peers) {
+  const cluster::MemberStatus* newest = nullptr;
+  for (const auto& [id, status] : peers)
+    if (status.ok() && status->is_running() && status->id == id && status->cluster == cluster &&
+        status->applied > (newest != nullptr ? newest->applied : applied))
+      newest = &*status;
+  if (newest == nullptr) return false;
+  std::vector<MemberId> voters;
+  for (const membership::MemberRecord& member : newest->members)
+    if (!member.is_learner) voters.push_back(member.id);
+  const auto is_up = [newest](MemberId id) { return id == newest->id || newest->connected.contains(id); };
+  return !quorum_needs(self, voters, is_up);
+}
 
 DatabaseRepair::DatabaseRepair(Parts parts, std::string advice)
     : PeriodicJob(parts.executor, kInterval, FirstRun::at_start),
@@ -230,14 +253,21 @@ void DatabaseRepair::on_rebuild_step(absl::StatusOr<backend::RebuildProgress> pr
        });
 }
 
-// With two voters that is always so. Then the restart only waits for the other one.
 bool DatabaseRepair::quorum_needs_this_member() const {
-  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
-  const MemberId self = parts_.member.member_id();
-  const auto connected = std::ranges::count_if(
-      voters, [&](MemberId id) { return id != self && parts_.peers.active_since(id) != env::Instant{}; });
-  return std::ranges::count(voters, self) != 0 && 2 * connected <= std::ssize(voters) &&
-         connected + 1 < std::ssize(voters);
+  const auto is_up = [this](MemberId id) { return parts_.peers.active_since(id) != env::Instant{}; };
+  return quorum_needs(parts_.member.member_id(), parts_.member.cluster()->voters(), is_up);
+}
+
+// A member that has stopped applying entries still counts removed voters, and doesn't know the new ones.
+void DatabaseRepair::restart_if_peers_keep_a_quorum(Index needed) {
+  is_restarting_ = true;
+  const cluster::StatusSurvey survey{parts_.executor, parts_.remote, cluster::kRepairTimeout / 5};
+  survey.query_members(others(), [this, needed](const cluster::MemberStatuses& statuses) {
+    is_restarting_ = false;
+    const consensus::MemberView& self = parts_.member;
+    if (!stopped() && peers_keep_quorum(self.member_id(), self.cluster_id(), self.applied(), statuses))
+      restart_with_database(needed);
+  });
 }
 
 // While it fetches a whole database, this member can't vote. So the source member must have its database ready.
@@ -250,7 +280,13 @@ void DatabaseRepair::restart_if_a_member_can_help() {
     backend->stop_for_repair(backend->corruption().structure());
   // Under load, the others are always a little behind the leader.
   const Index needed = std::exchange(applied_before_, parts_.member.applied());
-  if (needed == Index(0) || quorum_needs_this_member()) return;
+  if (needed == Index(0)) return;
+  if (!quorum_needs_this_member()) return restart_with_database(needed);
+  if (is_blocked) restart_if_peers_keep_a_quorum(needed);
+}
+
+// Restarts if the next peer in turn offers a database that has applied the index `needed`.
+void DatabaseRepair::restart_with_database(Index needed) {
   is_restarting_ = true;
   send(database_turns_++, {.kind = cluster::RepairRequest::Kind::open, .index = needed}, [this](const auto& response) {
     is_restarting_ = response.ok() && !stopped();

@@ -21,6 +21,10 @@
 
 namespace holdfast::jobs {
 
+// True if the member `self`, which has applied up to `applied`, needn't stay up for the quorum. It judges by the voters
+// and connections of the peer that has applied the most. False if no running peer of `cluster` has applied more.
+bool peers_keep_quorum(MemberId self, ClusterId cluster, Index applied, const cluster::MemberStatuses& peers);
+
 class DatabaseRepair : public PeriodicJob {
  public:
   struct Parts {
@@ -53,6 +57,8 @@ class DatabaseRepair : public PeriodicJob {
   void on_rebuild_step(absl::StatusOr<backend::RebuildProgress> progress, bool has_offered);
   bool quorum_needs_this_member() const;
   void restart_if_a_member_can_help();
+  void restart_if_peers_keep_a_quorum(Index needed);
+  void restart_with_database(Index needed);
 
   const Parts parts_;
   const std::string advice_;

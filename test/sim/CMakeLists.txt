@@ -27,3 +27,6 @@ holdfast_simulation(auth 100 --auth)
 holdfast_simulation(production 100 --production)
 holdfast_simulation(swarm 200 --all-modes)
 holdfast_simulation(engine 50 --engine)
+# A member whose writes are blocked by corruption misses changes of the voters.
+holdfast_command_test(simulation_stale_voters COMMAND holdfast-sim --seed=17992454694745 --all-modes NEEDS holdfast-sim
+                      PARTS simulator BUSY)
