@@ -53,6 +53,7 @@ void Registration::put() {
   steps_.set_timeout(std::chrono::seconds(30));
   steps_.call(op::put(key_, *value_, session_.lease()).request_put(),
               [this](const absl::Status& status, pb::PutResponse&) {
+                if (absl::IsDeadlineExceeded(status)) return steps_.pause(std::chrono::seconds(1), [this] { put(); });
                 if (!status.ok()) return session_.replace(status);
                 report_(status);
               });

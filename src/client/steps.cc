@@ -11,8 +11,8 @@ namespace holdfast::client {
 namespace {
 
 constexpr int64_t kKeysPerLoad = 10'000;  // etcd counts all remaining keys for each page, so small pages are slow
-// A stalled member may answer pings, but never the read. The next attempt can go to another endpoint.
-constexpr env::Duration kPageTimeout = std::chrono::minutes(1);
+// A stalled member may answer pings, but never the read. The timeout doubles, because the link may just be slow.
+constexpr env::Duration kPageTimeoutMin = std::chrono::minutes(1), kPageTimeoutMax = std::chrono::hours(1);
 
 }  // namespace
 
@@ -105,6 +105,7 @@ void Steps::cancel() {
 PrefixFollower::PrefixFollower(AsyncClient& client, std::string prefix, Callbacks callbacks)
     : prefix_(std::move(prefix)),
       callbacks_(std::move(callbacks)),
+      page_timeout_(kPageTimeoutMin),
       watcher_(client, {.require_leader = true}),  // a member that is cut off would stay silent
       steps_(client) {
   read_page();
@@ -115,8 +116,12 @@ void PrefixFollower::read_page() {
   if (pages_.kvs_size() != 0) request.set_key(pages_.kvs().rbegin()->key() + '\0');
   request.set_revision(pages_.header().revision());
   request.set_limit(kKeysPerLoad);
-  steps_.set_timeout(kPageTimeout);
+  steps_.set_timeout(page_timeout_);
   steps_.call(request, [this](const absl::Status& status, pb::RangeResponse& page) {
+    if (absl::IsDeadlineExceeded(status)) {
+      page_timeout_ = std::min(2 * page_timeout_, kPageTimeoutMax);
+      return steps_.back_off(backoff_, [this] { read_page(); });
+    }
     if (!status.ok()) return restart(status);
     if (!pages_.has_header()) *pages_.mutable_header() = page.header();
     for (mvccpb::KeyValue& kv : *page.mutable_kvs()) *pages_.add_kvs() = std::move(kv);
@@ -127,6 +132,8 @@ void PrefixFollower::read_page() {
 }
 
 void PrefixFollower::follow() {
+  steps_.set_timeout(std::nullopt);  // the watch has none
+  page_timeout_ = kPageTimeoutMin;
   pb::RangeResponse all = std::exchange(pages_, {});
   pb::WatchCreateRequest request = watch_prefix(prefix_, revision_after(all.header().revision()));
   request.set_progress_notify(true);

@@ -66,7 +66,7 @@ class Steps {
 };
 
 // Reads all keys with a prefix, and then follows their changes. After a compaction or an error it reads them again.
-// Used on the transport's executor.
+// A read that times out is retried without an error. Used on the transport's executor.
 class PrefixFollower {
  public:
   // None of these may destroy the follower.
@@ -88,6 +88,7 @@ class PrefixFollower {
 
   const std::string prefix_;
   Callbacks callbacks_;
+  env::Duration page_timeout_;
   pb::RangeResponse pages_;  // read so far
   env::Backoff backoff_{std::chrono::milliseconds(50), std::chrono::seconds(2)};
   Watcher watcher_;

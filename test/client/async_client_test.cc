@@ -213,22 +213,28 @@ TEST_F(Calls, LogInElsewhereIfAMemberDoesNotRespond) {
   EXPECT_FALSE(put->has_value());
 }
 
-TEST_F(Calls, LoadAPrefixAgainIfAMemberDoesNotRespond) {
-  connect({"a"});
-  std::vector<absl::Status> errors;
+TEST_F(Calls, LoadAPrefixElsewhereIfAMemberDoesNotRespond) {
+  connect({"a", "b"});
+  int loads = 0;
   PrefixFollower follower(*client, "p/",
-                          {.on_load = [](auto&) {},
+                          {.on_load = [&](auto&) { ++loads; },
                            .on_change = [](auto&) {},
-                           .on_error = [&](const absl::Status& status) { errors.push_back(status); }});
+                           .on_error = [](const absl::Status& status) { ADD_FAILURE() << status; }});
   transport.pass(seconds(61));
-  ASSERT_EQ(errors.size(), 1);
-  EXPECT_TRUE(absl::IsDeadlineExceeded(errors[0]));
-  ASSERT_EQ(server("a").calls.size(), 2);
+  ASSERT_EQ(server("a").calls.size(), 2) << "the second attempt only began to connect to the other endpoint";
   EXPECT_FALSE(server("a").calls[0]->open());
-  EXPECT_GT(server("a").calls[1]->head.timeout, seconds(59)) << "each attempt has its own timeout";
+  transport.pass(seconds(118));
+  EXPECT_TRUE(server("a").calls[1]->open()) << "the timeout grows, because the link may be slow";
+  transport.pass(seconds(3));
+  ASSERT_EQ(server("b").calls.size(), 1);
+  server("b").last().respond(pb::RangeResponse());
+  server("b").last().end(absl::OkStatus());
+  transport.pass(seconds(7200));
+  EXPECT_EQ(loads, 1) << "the watch has no timeout";
+  EXPECT_EQ(server("a").calls.size() + server("b").calls.size(), 4);
 }
 
-TEST_F(Calls, ReportARegistrationThatGetsNoResponse) {
+TEST_F(Calls, RepeatARegistrationThatGetsNoResponse) {
   connect({"a"});
   std::vector<absl::Status> reports;
   Registration registration(*client, "service", {.address = "host:1"}, /*ttl_seconds=*/3600,
@@ -245,11 +251,15 @@ TEST_F(Calls, ReportARegistrationThatGetsNoResponse) {
   renewal.set_ttl(3600);
   for (const auto& each : server("a").calls)
     if (each->head.path.ends_with("/LeaseKeepAlive")) each->respond(renewal);
-  transport.pass(seconds(28));
+  const size_t calls = server("a").calls.size();
+  transport.pass(seconds(31));
   EXPECT_TRUE(reports.empty());
-  transport.pass(seconds(2));
-  ASSERT_FALSE(reports.empty());
-  EXPECT_TRUE(absl::IsDeadlineExceeded(reports[0]));
+  ASSERT_EQ(server("a").calls.size(), calls + 1) << "it keeps the lease";
+  ASSERT_EQ(server("a").last().head.path, "/etcdserverpb.KV/Put");
+  server("a").last().respond(pb::PutResponse());
+  server("a").last().end(absl::OkStatus());
+  transport.run();
+  EXPECT_EQ(reports, std::vector{absl::OkStatus()});
 }
 
 TEST_F(Calls, StopLoggingInWhenNoCallWaits) {
