@@ -39,16 +39,29 @@ bool quorum_needs(MemberId self, const std::vector<MemberId>& voters, std::predi
 }  // namespace
 
 bool peers_keep_quorum(MemberId self, ClusterId cluster, Index applied, const cluster::MemberStatuses& peers) {
+  const auto takes_part = [cluster](MemberId id, const cluster::MemberStatus& status) {
+    return status.is_running() && status.id == id && status.cluster == cluster && status.can_vote() &&
+           !status.is_stopping;
+  };
   const cluster::MemberStatus* newest = nullptr;
-  for (const auto& [id, status] : peers)
-    if (status.ok() && status->is_running() && status->id == id && status->cluster == cluster &&
-        status->applied > (newest != nullptr ? newest->applied : applied))
-      newest = &*status;
+  for (const auto& [id, status] : peers) {
+    // A peer that doesn't list this member may be a fork, such as after --force-new-cluster.
+    if (!status.ok() || !takes_part(id, *status) || !status->leader ||
+        !std::ranges::count(status->members, self, &membership::MemberRecord::id))
+      continue;
+    if (status->applied > (newest != nullptr ? newest->applied : applied)) newest = &*status;
+  }
   if (newest == nullptr) return false;
   std::vector<MemberId> voters;
   for (const membership::MemberRecord& member : newest->members)
     if (!member.is_learner) voters.push_back(member.id);
-  const auto is_up = [newest](MemberId id) { return id == newest->id || newest->connected.contains(id); };
+  // A voter's own response counts first. A known voter without one may be cut off and about to restart too.
+  const auto is_up = [&](MemberId id) {
+    const auto own = peers.find(id);
+    if (own != peers.end() && !cluster::runs_etcd(own->second) && !(own->second.ok() && takes_part(id, *own->second)))
+      return false;
+    return id == newest->id || newest->connected.contains(id);
+  };
   return !quorum_needs(self, voters, is_up);
 }
 
@@ -260,13 +273,15 @@ bool DatabaseRepair::quorum_needs_this_member() const {
 
 // A member that has stopped applying entries still counts removed voters, and doesn't know the new ones.
 void DatabaseRepair::restart_if_peers_keep_a_quorum(Index needed) {
+  if (parts_.executor.now() < next_survey_) return;
+  next_survey_ = parts_.executor.now() + std::chrono::seconds(1);
   is_restarting_ = true;
   const cluster::StatusSurvey survey{parts_.executor, parts_.remote, cluster::kRepairTimeout / 5};
   survey.query_members(others(), [this, needed](const cluster::MemberStatuses& statuses) {
     is_restarting_ = false;
     const consensus::MemberView& self = parts_.member;
-    if (!stopped() && peers_keep_quorum(self.member_id(), self.cluster_id(), self.applied(), statuses))
-      restart_with_database(needed);
+    if (stopped() || !stuck_since_ || is_copying_) return;
+    if (peers_keep_quorum(self.member_id(), self.cluster_id(), self.applied(), statuses)) restart_with_database(needed);
   });
 }
 

@@ -22,7 +22,7 @@
 namespace holdfast::jobs {
 
 // True if the member `self`, which has applied up to `applied`, needn't stay up for the quorum. It judges by the voters
-// and connections of the peer that has applied the most. False if no running peer of `cluster` has applied more.
+// and connections of the peer that has applied the most. False unless a peer with a leader has applied more.
 bool peers_keep_quorum(MemberId self, ClusterId cluster, Index applied, const cluster::MemberStatuses& peers);
 
 class DatabaseRepair : public PeriodicJob {
@@ -71,7 +71,7 @@ class DatabaseRepair : public PeriodicJob {
   std::string last_requested_;               // the key of a corrupt record
   std::optional<env::Instant> stuck_since_;  // the rebuild has failed or lacks records
   bool is_copying_ = false;                  // the last step of the rebuild made progress
-  env::Instant next_rebuild_, rebuilt_at_;
+  env::Instant next_rebuild_, rebuilt_at_, next_survey_;
   absl::Status rebuilt_for_;  // the corruption that the last rebuild should have removed
   int repetitions_ = 0;       // of rebuilds for it
   Index applied_before_;      // at the last request for a database
