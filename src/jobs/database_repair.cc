@@ -1,7 +1,6 @@
 #include "jobs/database_repair.h"
 
 #include <algorithm>
-#include <concepts>
 #include <utility>
 
 #include "base/coverage_probe.h"
@@ -28,14 +27,6 @@ constexpr env::Duration kAdviceDelay = std::chrono::seconds(10), kAdviceInterval
 // Naming the key of a record takes a walk over all keys.
 constexpr size_t kReportedMax = 16;
 
-// True if another voter is down, and the rest have no quorum without `self`. If all voters are up, the result is false
-// even with two of them: waiting wouldn't help, and the restart is short.
-bool quorum_needs(MemberId self, const std::vector<MemberId>& voters, std::predicate<MemberId> auto is_up) {
-  const auto others_up = std::ranges::count_if(voters, [&](MemberId id) { return id != self && is_up(id); });
-  return std::ranges::count(voters, self) != 0 && 2 * others_up <= std::ssize(voters) &&
-         others_up + 1 < std::ssize(voters);
-}
-
 }  // namespace
 
 bool peers_keep_quorum(MemberId self, ClusterId cluster, Index applied, const cluster::MemberStatuses& peers) {
@@ -52,9 +43,6 @@ bool peers_keep_quorum(MemberId self, ClusterId cluster, Index applied, const cl
     if (status->applied > (newest != nullptr ? newest->applied : applied)) newest = &*status;
   }
   if (newest == nullptr) return false;
-  std::vector<MemberId> voters;
-  for (const membership::MemberRecord& member : newest->members)
-    if (!member.is_learner) voters.push_back(member.id);
   // A voter's own response counts first. A known voter without one may be cut off and about to restart too.
   const auto is_up = [&](MemberId id) {
     const auto own = peers.find(id);
@@ -62,7 +50,13 @@ bool peers_keep_quorum(MemberId self, ClusterId cluster, Index applied, const cl
       return false;
     return id == newest->id || newest->connected.contains(id);
   };
-  return !quorum_needs(self, voters, is_up);
+  size_t voters = 0, others_up = 0;
+  for (const membership::MemberRecord& member : newest->members) {
+    if (member.is_learner) continue;
+    ++voters;
+    others_up += member.id != self && is_up(member.id) ? 1 : 0;
+  }
+  return 2 * others_up > voters;
 }
 
 DatabaseRepair::DatabaseRepair(Parts parts, std::string advice)
@@ -266,9 +260,14 @@ void DatabaseRepair::on_rebuild_step(absl::StatusOr<backend::RebuildProgress> pr
        });
 }
 
+// With two voters that is always so. Then the restart only waits for the other one.
 bool DatabaseRepair::quorum_needs_this_member() const {
-  const auto is_up = [this](MemberId id) { return parts_.peers.active_since(id) != env::Instant{}; };
-  return quorum_needs(parts_.member.member_id(), parts_.member.cluster()->voters(), is_up);
+  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
+  const MemberId self = parts_.member.member_id();
+  const auto connected = std::ranges::count_if(
+      voters, [&](MemberId id) { return id != self && parts_.peers.active_since(id) != env::Instant{}; });
+  return std::ranges::count(voters, self) != 0 && 2 * connected <= std::ssize(voters) &&
+         connected + 1 < std::ssize(voters);
 }
 
 // A member that has stopped applying entries still counts removed voters, and doesn't know the new ones.

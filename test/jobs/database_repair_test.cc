@@ -30,6 +30,13 @@ TEST_F(PeersKeepQuorum, IfAVoterHasBeenReplaced) {
   EXPECT_TRUE(may_restart());
 }
 
+TEST_F(PeersKeepQuorum, NotWhileAReplacementLeavesTwoVoters) {
+  report(2, 20, {1, 2}, {1});
+  EXPECT_FALSE(may_restart());
+  report(2, 30, {1, 2, 4}, {1, 4}).members.back().is_learner = true;
+  EXPECT_FALSE(may_restart());
+}
+
 TEST_F(PeersKeepQuorum, NotThroughALearner) {
   report(2, 20, {1, 2, 3, 4}, {1, 4}).members.back().is_learner = true;
   EXPECT_FALSE(may_restart());
