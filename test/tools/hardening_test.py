@@ -25,7 +25,7 @@ def test_program_is_hardened(program):
     assert re.search(r"__(mem|str|v?sn?printf|read|explicit_bzero|longjmp)\w*_chk", symbols), "_FORTIFY_SOURCE"
     assert "__glibcxx_assert_fail" in symbols, "_GLIBCXX_ASSERTIONS"
     # The compiler records its options for each of our source files. Debian's static libraries have no such records.
-    compilations = re.findall(r"GNU C\+\+20 .*", readelf("--string-dump=.debug_str"))
+    compilations = re.findall(r"GNU C\+\+23 .*", readelf("--string-dump=.debug_str"))
     assert compilations
     for options in compilations:
         assert {"-fstack-protector-strong", "-fstack-clash-protection", CONTROL_FLOW.get(platform.machine(), "GNU")} <= set(options.split())
