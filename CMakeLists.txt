@@ -9,7 +9,7 @@ set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
-set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
+set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
 
 # Only these options decide what is built. A package is either required or not looked for (docs/decisions/0086).
 option(HOLDFAST_BUILD_TESTS "Build the tests (needs GoogleTest, grpc++, lld and pytest)" OFF)
@@ -23,13 +23,9 @@ set(HOLDFAST_DEBUG_LEVEL 1 CACHE STRING "Debug information: 0 for none, 1 for li
 set(HOLDFAST_LINKER "" CACHE STRING "The argument of -fuse-ld, or empty for the default linker")
 set(HOLDFAST_SANITIZE "" CACHE STRING "address (with undefined) or thread")
 
-list(APPEND CMAKE_MODULE_PATH ${CMAKE_SOURCE_DIR}/cmake)
+list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
+include(layers)
 include(holdfast)
-
-# Dependency order: a library may depend only on those listed before it.
-set(HOLDFAST_LIBRARIES base env limits json raft lease auth membership wal backend mvcc watch api apply client recipes
-                       cluster datadir recovery consensus server startup jobs backup member tls net http grpc s3 os
-                       client_grpc monitor rpc gateway tracing proxy peer config cli doctor)
 
 # The parts of the client library.
 set(HOLDFAST_CLIENT_LIBRARIES base env limits json client recipes client_grpc tls net http grpc os proto)
@@ -38,8 +34,8 @@ set(HOLDFAST_CLIENT_LIBRARIES base env limits json client recipes client_grpc tl
 add_custom_target(generated_sources)
 
 add_subdirectory(proto)
-foreach(library IN LISTS HOLDFAST_LIBRARIES)
-  add_subdirectory(src/${library})
+foreach(directory IN LISTS HOLDFAST_LIBRARY_DIRECTORIES)
+  add_subdirectory(src/${directory})
 endforeach()
 foreach(folder apps/console apps/offline apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-migrate apps/holdfast-bench
                dev/sim dev/holdfast-sim dev/raft-transcript dev/microbench)

@@ -1,4 +1,4 @@
-/* Keeps the code of some libraries together in a static program, so that src/os/code_segments.cc can recognize it. */
+/* Keeps the code of some libraries together in a static program, so that src/transport/os/code_segments.cc can recognize it. */
 SECTIONS {
   .text.libraries : {
     HIDDEN(holdfast_allocator_begin = .);

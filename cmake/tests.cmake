@@ -23,7 +23,7 @@ if(NOT HOLDFAST_LINKER)
   add_link_options(-fuse-ld=lld)  # for this directory and those below it
 endif()
 
-set(reports ${CMAKE_BINARY_DIR}/reports)
+set(reports ${PROJECT_BINARY_DIR}/reports)
 
 # Optimizing the tests themselves takes much longer than it saves.
 holdfast_profile(test OPTIONS -O0 HEADERS <filesystem> <fstream> <gmock/gmock.h> <gtest/gtest.h>)
@@ -45,7 +45,7 @@ function(holdfast_command_test name)
   if(HOLDFAST_SANITIZE OR CMAKE_CXX_FLAGS MATCHES "--coverage")
     math(EXPR ARG_TIMEOUT "3 * ${ARG_TIMEOUT}")
   endif()
-  add_test(NAME ${name} COMMAND ${ARG_COMMAND} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
+  add_test(NAME ${name} COMMAND ${ARG_COMMAND} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
   set_tests_properties(${name} PROPERTIES LABELS "${ARG_PARTS}" TIMEOUT ${ARG_TIMEOUT} SKIP_RETURN_CODE 77
                        ENVIRONMENT "HOLDFAST_TOOLS=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};${ARG_ENVIRONMENT}")
   if(ARG_BUSY)
@@ -67,9 +67,10 @@ endfunction()
 
 # Records that a test uses these files of the current directory. See holdfast_check_test_files().
 function(holdfast_use_test_files)
-  list(TRANSFORM ARGN PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
-  list(TRANSFORM ARGN REPLACE "[^/]+/\\.\\./" "")
-  set_property(GLOBAL APPEND PROPERTY HOLDFAST_TEST_FILES ${ARGN})
+  foreach(path IN LISTS ARGN)
+    cmake_path(ABSOLUTE_PATH path NORMALIZE)
+    set_property(GLOBAL APPEND PROPERTY HOLDFAST_TEST_FILES ${path})
+  endforeach()
 endfunction()
 
 # holdfast_test(name SOURCES ... [DEPENDS library...] [PACKAGES ...] [options of holdfast_command_test])
@@ -100,7 +101,7 @@ endfunction()
 
 # Fails if a file named *_test.cc or *_test.py belongs to no test, because it would never run.
 function(holdfast_check_test_files)
-  file(GLOB unused CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/*/*_test.cc ${CMAKE_SOURCE_DIR}/test/*/*_test.py)
+  file(GLOB unused CONFIGURE_DEPENDS */*_test.cc */*_test.py */*/*_test.cc */*/*_test.py)
   get_property(used GLOBAL PROPERTY HOLDFAST_TEST_FILES)
   list(REMOVE_ITEM unused ${used})
   if(unused)

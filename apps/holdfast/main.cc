@@ -21,7 +21,7 @@
 #include "apps/holdfast/self_restart.h"
 #include "apps/holdfast/start_check.h"
 #include "apps/holdfast/tcp_gateway.h"
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/permanent_error.h"
 #include "cli/command_tree.h"

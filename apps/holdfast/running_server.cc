@@ -17,7 +17,7 @@
 #include "apps/holdfast/security_summary.h"
 #include "apps/holdfast/self_restart.h"
 #include "apps/holdfast/web_console.h"
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/mutex.h"
 #include "client_grpc/network_transport.h"

@@ -21,7 +21,7 @@
 #include "apps/holdfast/peer_check.h"
 #include "apps/holdfast/security_summary.h"
 #include "apps/holdfast/settings_check.h"
-#include "backend/lmdb_file.h"
+#include "backend/lmdb/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "datadir/data_check.h"

@@ -9,7 +9,7 @@
 #include "apps/offline/console.h"
 #include "apps/offline/data_dir.h"
 #include "apps/offline/file_owners.h"
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "datadir/file_names.h"

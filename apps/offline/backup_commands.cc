@@ -5,7 +5,7 @@
 #include <cstring>
 
 #include "apps/offline/snapshot_commands.h"
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "backup/ownership.h"
 #include "base/errors.h"
 #include "base/text.h"

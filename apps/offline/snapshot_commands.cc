@@ -12,7 +12,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "apply/database_check.h"
 #include "apps/offline/file_owners.h"
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/errors.h"

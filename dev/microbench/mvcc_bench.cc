@@ -15,7 +15,7 @@
 #include <functional>
 #include <future>
 
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "base/check.h"
 #include "base/random.h"
 #include "env/metrics.h"

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "backend/lmdb_file.h"
+#include "backend/lmdb/lmdb_file.h"
 #include "fmt/format.h"
 #include "startup/repair_peers.h"
 #include "wal/segment_scrub.h"

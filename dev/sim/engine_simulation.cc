@@ -7,7 +7,7 @@
 #include <optional>
 #include <vector>
 
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/wire.h"

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <string>
 
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "base/random.h"
 #include "cluster/member_config.h"
 #include "env/clock.h"

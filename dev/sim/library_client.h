@@ -1,4 +1,4 @@
-// LibraryClient runs the client library (src/client) in a simulated process, over simulated connections to the
+// LibraryClient runs the client library (src/client/client) in a simulated process, over simulated connections to the
 // machines. serve_call() stands in for the gRPC layer of a member, which needs real sockets.
 // encode() and decode() convert the messages.
 #pragma once

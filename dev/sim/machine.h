@@ -19,7 +19,7 @@
 #include <set>
 #include <string>
 
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "base/log.h"
 #include "consensus/received_snapshots.h"
 #include "env/metrics.h"

@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "backend/lmdb_engine.h"
+#include "backend/lmdb/lmdb_engine.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "sim/data_copies.h"

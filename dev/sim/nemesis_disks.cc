@@ -3,7 +3,7 @@
 #include <optional>
 #include <vector>
 
-#include "backend/bbolt_writer.h"
+#include "backend/bbolt/bbolt_writer.h"
 #include "backend/compression.h"
 #include "base/check.h"
 #include "base/errors.h"

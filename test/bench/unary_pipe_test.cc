@@ -4,7 +4,7 @@
 #include <future>
 
 #include "gtest/gtest.h"
-#include "test/grpc/fixture.h"
+#include "test/transport/grpc/fixture.h"
 
 namespace holdfast::bench {
 namespace {

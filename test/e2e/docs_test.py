@@ -36,7 +36,7 @@ def all_metrics():
     """Returns type and help by name. A new member doesn't serve all metrics yet, and the source code composes some
     names, so both are read."""
     metrics = {}
-    for path in sorted([*ROOT.glob("src/*/*.[ch]*"), *ROOT.glob("apps/holdfast/*.[ch]*")]):
+    for path in sorted([*ROOT.glob("src/**/*.[ch]*"), *ROOT.glob("apps/holdfast/*.[ch]*")]):
         for kind, name, texts in re.findall(r'(counter|gauge|histogram)\(\s*"(\w+)",((?:\s*"(?:\\.|[^"\\])*")+)',
                                             path.read_text()):
             metrics[name] = kind, "".join(re.findall(r'"((?:\\.|[^"\\])*)"', texts))
@@ -110,7 +110,7 @@ class Site(unittest.TestCase):
 class Runbooks(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        code = "".join(path.read_text() for top in ("src", "apps") for path in ROOT.glob(f"{top}/*/*.[ch]*"))
+        code = "".join(path.read_text() for top in ("src", "apps") for path in ROOT.glob(f"{top}/**/*.[ch]*"))
         cls.code = re.sub(r'"\s+"', "", re.sub(r"(?m)^ *//.*", "", code))  # joins adjacent string literals
         cls.findings = set(re.findall(r'(?:Severity::\w+|severity),\s+"([a-z-]+)"', cls.code))
         cls.alerts = dict(re.findall(r"(?s)- alert: (\w+)(.*?)(?=- alert:|\Z)", (ROOT / "contrib/monitoring/alerts.yaml").read_text()))
@@ -188,6 +188,6 @@ class Pages(unittest.TestCase):
             self.assertIn(case, cases, path)
 
     def test_every_alarm_is_explained(self):
-        types = re.search(r"enum class AlarmType.*?{(.*?)}", (ROOT / "src/apply/alarm_store.h").read_text())[1]
+        types = re.search(r"enum class AlarmType.*?{(.*?)}", (ROOT / "src/state/apply/alarm_store.h").read_text())[1]
         self.assertEqual(re.findall(r"(?m)^## (\w+)", (DOCS / "alarms.md").read_text().lower()),
                          re.findall(r"(\w+) = [1-9]", types))

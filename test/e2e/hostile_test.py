@@ -163,7 +163,7 @@ class Hostile(unittest.TestCase):
                            frame(DATA, END_STREAM, 41, b"\0\0\0\0\3\x0a\1k"))
             self.expect(s, "gRPC OK")  # so the server has read the others
 
-    # Others are served while these connections wait. test/grpc/abuse_test.cc tests their timeout.
+    # Others are served while these connections wait. test/transport/grpc/abuse_test.cc tests their timeout.
     def test_slow_loris(self):
         sockets = [self.connect(PREFACE[:i % 24]) for i in range(60)]
         sockets += [self.connect(b"GET /health HTTP/1.1\r\nHost: a\r\nx") for _ in range(60)]

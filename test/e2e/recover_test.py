@@ -1,4 +1,4 @@
-"""Runs `holdfastutl recover` on what is left of real clusters. test/recovery tries random failures."""
+"""Runs `holdfastutl recover` on what is left of real clusters. test/member/recovery tries random failures."""
 import glob
 import os
 import pathlib

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "backend/engine.h"
-#include "test/backend/bbolt_fixture.h"
+#include "test/storage/backend/bbolt_fixture.h"
 #include "test/fuzz/fuzz_input.h"
 
 namespace {

@@ -7,7 +7,7 @@
 #include <string_view>
 
 #include "base/check.h"
-#include "test/tls/trust_store.h"
+#include "test/transport/tls/trust_store.h"
 #include "tls/certificate_names.h"
 
 namespace holdfast::tls {

@@ -13,7 +13,7 @@
 #include "http/http1_session.h"
 #include "net/connection.h"
 #include "test/fuzz/fuzz_connection.h"
-#include "test/grpc/fixture.h"
+#include "test/transport/grpc/fixture.h"
 
 namespace {
 

@@ -2,9 +2,9 @@
 // no crash and no endless loop.
 #include <cstdlib>
 
-#include "backend/lmdb_engine.h"
-#include "backend/lmdb_file.h"
-#include "backend/lmdb_state.h"
+#include "backend/lmdb/lmdb_engine.h"
+#include "backend/lmdb/lmdb_file.h"
+#include "backend/lmdb/lmdb_state.h"
 #include "base/crc32c.h"
 #include "os/posix_file_system.h"
 #include "sim/sim_disk.h"

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
-#include "test/membership/v2_put.h"
+#include "test/state/membership/v2_put.h"
 
 namespace {
 

@@ -7,7 +7,7 @@
 #include "proxy/forwarder.h"
 #include "proxy/keep_alive_proxy.h"
 #include "proxy/watch_proxy.h"
-#include "test/client/fake_transport.h"
+#include "test/client/client/fake_transport.h"
 #include "test/fuzz/fuzz_call.h"
 #include "test/fuzz/fuzz_input.h"
 #include "test/fuzz/fuzz_steps.h"

@@ -29,7 +29,7 @@
 #include "startup/discovery.h"
 #include "test/fuzz/counting_random.h"
 #include "test/manual_executor.h"
-#include "test/startup/fake_names.h"
+#include "test/member/startup/fake_names.h"
 
 namespace {
 

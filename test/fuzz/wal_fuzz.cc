@@ -13,7 +13,7 @@
 #include "base/crc32c.h"
 #include "base/wire.h"
 #include "sim/sim_disk.h"
-#include "test/wal/wal_fixture.h"
+#include "test/storage/wal/wal_fixture.h"
 #include "wal/replay.h"
 #include "wal/salvaged_log.h"
 #include "wal/snap_file.h"

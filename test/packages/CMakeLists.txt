@@ -1,7 +1,7 @@
 # The files of a release, for the binaries in this build directory.
-set(dist ${CMAKE_BINARY_DIR}/dist)
+set(dist ${PROJECT_BINARY_DIR}/dist)
 set(shipped programs holdfast-client)
-holdfast_command_test(package_build COMMAND tools/release --unchecked --output=${dist} ${CMAKE_BINARY_DIR}
+holdfast_command_test(package_build COMMAND tools/release --unchecked --output=${dist} ${PROJECT_BINARY_DIR}
                       NEEDS ${shipped} PARTS packages BUSY)
 holdfast_command_test(package_check COMMAND test/packages/check ${dist} NEEDS package_build PARTS packages BUSY)
 holdfast_command_test(package_lifecycle NEEDS package_build PARTS packages BUSY TIMEOUT 900
@@ -14,4 +14,4 @@ set_tests_properties(package_check package_lifecycle package_contents PROPERTIES
 holdfast_python_test(patch_process patch_process_test.py NEEDS holdfast holdfastctl holdfastutl PARTS core)
 
 # Those of `make release`, for all architectures.
-holdfast_python_test(release release_test.py PARTS release BUSY TIMEOUT 3600 ENVIRONMENT HOLDFAST_DIST=${CMAKE_SOURCE_DIR}/dist)
+holdfast_python_test(release release_test.py PARTS release BUSY TIMEOUT 3600 ENVIRONMENT HOLDFAST_DIST=${PROJECT_SOURCE_DIR}/dist)

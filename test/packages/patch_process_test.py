@@ -113,7 +113,7 @@ def test_upgrade_of_a_header_only_library_is_compiled_in(tmp_path):
     (tmp_path / "main.cc").write_text('int main() { return\n#include "library.h"\n; }')
     (tmp_path / "CMakeLists.txt").write_text("""cmake_minimum_required(VERSION 3.25)
         project(test CXX)
-        configure_file(library.h src/config/generated/holdfast_library_versions.h)
+        configure_file(library.h src/operations/config/generated/holdfast_library_versions.h)
         add_executable(main main.cc)""")
     for version in 1, 2:
         (tmp_path / "library.h").write_text(f"{version}\n")

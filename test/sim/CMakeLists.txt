@@ -8,7 +8,7 @@ holdfast_command_test(exhaustive_corruption COMMAND sim_test --gtest_filter=*Exh
 
 holdfast_python_test(holdfast_sim_test holdfast_sim_test.py SELECT "not ManySeeds" NEEDS holdfast-sim PARTS core BUSY)
 holdfast_python_test(holdfast_sim_seeds_test holdfast_sim_test.py SELECT ManySeeds NEEDS holdfast-sim PARTS optimized BUSY
-                     ENVIRONMENT HOLDFAST_DEV_SIM=${CMAKE_SOURCE_DIR}/build/dev/bin/holdfast-sim)
+                     ENVIRONMENT HOLDFAST_DEV_SIM=${PROJECT_SOURCE_DIR}/build/dev/bin/holdfast-sim)
 
 # Fixed seeds that every change must pass. The development build is ten times slower, so `make test` runs only a sample.
 function(holdfast_simulation name seeds)

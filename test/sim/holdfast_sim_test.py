@@ -42,7 +42,7 @@ class HoldfastSim(unittest.TestCase):
         self.assertGreater(float(match[3]), 72)
 
     def test_probes_come_from_the_source(self):
-        sources = [path for top in ("src", "dev") for path in (pathlib.Path(__file__).resolve().parents[2] / top).glob("*/*")]
+        sources = [path for top in ("src", "dev") for path in (pathlib.Path(__file__).resolve().parents[2] / top).glob("**/*.*")]
         code = "".join(path.read_text() for path in sources if path.suffix in (".h", ".cc") and path.name != "coverage_probe.h")
         result = run("--seeds=1..4", "--all-modes", "--jobs=2", "--require-coverage")
         runs = {name: int(count) for name, count in re.findall(r" (\S+): (\d+) runs$", result.stdout, re.MULTILINE)}

@@ -75,7 +75,7 @@ class OptionalPackages(unittest.TestCase):
         changes = "prefix=/usr/local" + FOREIGN_SOFTWARE
         self.assert_same_build(changes)
         for preset in "dev", "release":
-            result = on_machine(changes, f"CCACHE_DISABLE=1 tools/build {preset} src/base/CMakeFiles/holdfast_base.dir/check.cc.o")
+            result = on_machine(changes, f"CCACHE_DISABLE=1 tools/build {preset} src/foundation/base/CMakeFiles/holdfast_base.dir/check.cc.o")
             self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_with_a_newer_gcc_that_has_no_cpp_headers(self):

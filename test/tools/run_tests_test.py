@@ -87,7 +87,7 @@ class Parts(unittest.TestCase):
 
     def test_each_part_in_cmake_is_run(self):
         source = (script.TOOLS / "run-tests").read_text()
-        for path in run_tests.ROOT.glob("test/*/CMakeLists.txt"):
+        for path in run_tests.ROOT.glob("test/**/CMakeLists.txt"):
             for parts in re.findall(r"PARTS ((?:[a-z0-9-]+ ?)+)", path.read_text()):
                 for name in parts.split():
                     self.assertRegex(source, rf'run\.test\(.*"{name}"', path)

@@ -41,13 +41,13 @@ class Tidy(unittest.TestCase):
 
     def test_banned_constructs_in_allowed_places(self):
         for path, line in (
-                ("src/os/x.cc", "auto t = std::chrono::steady_clock::now();"),
-                ("src/os/x.cc", "std::thread worker_;"),
-                ("src/net/x.cc", "std::thread worker_;"),
-                ("src/net/x.cc", "int fd = ::socket(AF_INET, 0, 0);"),
-                ("src/os/x.cc", "::fsync(fd);"),
+                ("src/transport/os/x.cc", "auto t = std::chrono::steady_clock::now();"),
+                ("src/transport/os/x.cc", "std::thread worker_;"),
+                ("src/transport/net/x.cc", "std::thread worker_;"),
+                ("src/transport/net/x.cc", "int fd = ::socket(AF_INET, 0, 0);"),
+                ("src/transport/os/x.cc", "::fsync(fd);"),
                 ("apps/holdfast-bench/main.cc", "auto t = std::chrono::steady_clock::now();"),
-                ("src/rpc/x.cc", '#include "rpc.pb.h"'),
+                ("src/interfaces/rpc/x.cc", '#include "rpc.pb.h"'),
                 ("src/raft/x.cc", "friend class Raft;"),
                 ("src/raft/x.cc", "clock_.now();  // not std::chrono::steady_clock::now"),
                 ("src/raft/x.cc", 'log_.info("std::thread");'),
@@ -60,14 +60,16 @@ class Tidy(unittest.TestCase):
 
     def test_dependency_order(self):
         self.assertEqual(self.rules("src/raft/x.cc", '#include "wal/wal.h"'), ["arrow"])
-        self.assertEqual(self.rules("src/wal/x.cc", '#include "raft/raftpb.h"'), [])
+        self.assertEqual(self.rules("src/storage/wal/x.cc", '#include "raft/raftpb.h"'), [])
         self.assertEqual(self.rules("dev/sim/x.cc", '#include "os/system.h"'), [])
-        self.assertEqual(self.rules("src/server/x.cc", '#include "os/system.h"'), ["arrow"])
-        self.assertEqual(self.rules("src/rpc/x.cc", '#include "http/http.h"'), [])
+        self.assertEqual(self.rules("src/member/server/x.cc", '#include "os/system.h"'), ["arrow"])
+        self.assertEqual(self.rules("src/interfaces/rpc/x.cc", '#include "http/http.h"'), [])
 
     def test_directory_layout(self):
         self.assertEqual(self.rules("src/raft/deep/x.cc", ""), ["nesting"])
-        self.assertEqual(self.rules("src/helper/x.cc", ""), ["order"])
+        self.assertEqual(self.rules("src/storage/backend/lmdb/x.cc", ""), [])
+        for path in "src/helper/x.cc", "src/storage/x.cc", "src/state/wal/x.cc":
+            self.assertEqual(self.rules(path, ""), ["order"], path)
 
     def test_headers(self):
         self.assertEqual(self.rules("src/raft/x.h", HEADER), [])
@@ -93,16 +95,16 @@ class Tidy(unittest.TestCase):
     def test_headers_have_different_names(self):
         with tempfile.TemporaryDirectory() as directory:
             root = pathlib.Path(directory)
-            for path in ("src/raft/log.h", "src/base/log.h", "src/base/text.h", "test/base/text.h"):
+            for path in ("src/raft/log.h", "src/foundation/base/log.h", "src/foundation/base/text.h", "test/foundation/base/text.h"):
                 (root / path).parent.mkdir(parents=True, exist_ok=True)
                 (root / path).write_text(HEADER)
-            found = [(path, list(tidy.breaches(root, path, HEADER))) for path in ("src/raft/log.h", "src/base/text.h")]
-            self.assertEqual(found, [("src/raft/log.h", [(1, "header name", "src/base/log.h has the same name")]),
-                                     ("src/base/text.h", [])])
+            found = [(path, list(tidy.breaches(root, path, HEADER))) for path in ("src/raft/log.h", "src/foundation/base/text.h")]
+            self.assertEqual(found, [("src/raft/log.h", [(1, "header name", "src/foundation/base/log.h has the same name")]),
+                                     ("src/foundation/base/text.h", [])])
 
     def test_classes_have_different_names(self):
-        self.assertEqual(self.rules("src/lease/example.h", HEADER + "class Backend {\n};\n"), ["class name"])
-        self.assertEqual(self.rules("src/lease/example.h", HEADER + "class Backend;\n"), [])
+        self.assertEqual(self.rules("src/state/lease/example.h", HEADER + "class Backend {\n};\n"), ["class name"])
+        self.assertEqual(self.rules("src/state/lease/example.h", HEADER + "class Backend;\n"), [])
 
     def test_links(self):
         with tempfile.TemporaryDirectory() as directory:
@@ -136,9 +138,9 @@ class Tidy(unittest.TestCase):
     def test_built_flags_are_read(self):
         with tempfile.TemporaryDirectory() as directory:
             root = pathlib.Path(directory)
-            (root / "src/config").mkdir(parents=True)
-            (root / "src/config/config.h").write_text("bool locks, quiet; int old;\n")
-            (root / "src/config/main.cc").write_text("if (config.quiet) return;\n")
+            (root / "src/operations/config").mkdir(parents=True)
+            (root / "src/operations/config/config.h").write_text("bool locks, quiet; int old;\n")
+            (root / "src/operations/config/main.cc").write_text("if (config.quiet) return;\n")
             row = '    {{"{0}", at<&C::{0}>, "false", "", {1}, member, "", "Help."}},\n'
             table = row.format("quiet", "built") + row.format("locks", "built") + row.format("old", "no_effect")
             found = [(n, message) for n, rule, message in tidy.breaches(root, tidy.FLAG_TABLE, table) if rule == "flag"]

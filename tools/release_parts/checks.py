@@ -45,7 +45,7 @@ def require_key_exchange(command, group):
                     fail(f"{command[-1]} doesn't serve TLS:\n{log.read()[-3000:]}")
                 time.sleep(0.2)
             if (result := handshake("-groups", group)).returncode != 0:
-                fail(f"{command[-1]} doesn't offer the {group} key exchange. Check kGroups in src/tls/tls.cc.\n{result.stderr}")
+                fail(f"{command[-1]} doesn't offer the {group} key exchange. Check kGroups in src/transport/tls/tls.cc.\n{result.stderr}")
         finally:
             server.kill()
             server.wait()

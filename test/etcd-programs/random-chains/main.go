@@ -1,4 +1,4 @@
-// Command random-chains generates signed certificate chains, and prints Go's verdicts for test/tls/compare_chains.cc.
+// Command random-chains generates signed certificate chains, and prints Go's verdicts for test/transport/tls/compare_chains.cc.
 // Each seed gives one line, with these fields between tabs:
 //
 //	the seed
