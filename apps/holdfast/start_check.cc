@@ -371,7 +371,7 @@ class StartCheck {
     return fmt::format("{}continue as member {:x} of cluster {:x}{}", data->is_etcd ? "convert etcd's data and " : "",
                        data->identity.node_id.value, data->identity.cluster_id.value,
                        settings_.force_new_cluster ? ", and REMOVE ALL OTHER MEMBERS (--force-new-cluster)"
-                       : has_majority              ? ". It would ignore the --initial-cluster flags"
+                       : has_majority ? ". It would ignore the --initial-cluster flags"
                                       : ", but serve only when more members run. Most of them couldn't be tested");
   }
 

@@ -4,8 +4,8 @@
 #include <string>
 
 #include "backend/engine.h"
-#include "test/storage/backend/bbolt_fixture.h"
 #include "test/fuzz/fuzz_input.h"
+#include "test/storage/backend/bbolt_fixture.h"
 
 namespace {
 

@@ -31,8 +31,8 @@
 #include "sim/sim_disk.h"
 #include "startup/copy_check.h"
 #include "test/fuzz/counting_random.h"
-#include "test/support/temporary_directory.h"
 #include "test/storage/wal/wal_fixture.h"
+#include "test/support/temporary_directory.h"
 
 // These replace session.cc, which would sleep, and would need most of holdfastctl.
 namespace holdfast::ctl {

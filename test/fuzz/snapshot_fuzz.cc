@@ -2,9 +2,9 @@
 // must load without a crash. bbolt_fuzz corrupts the pages around the records.
 #include "apply/database_check.h"
 #include "apply/state_machine.h"
-#include "test/storage/backend/bbolt_fixture.h"
 #include "test/fuzz/fuzz_input.h"
 #include "test/manual_executor.h"
+#include "test/storage/backend/bbolt_fixture.h"
 #include "test/throwing_process.h"
 
 namespace {

@@ -112,7 +112,7 @@ class RepositoryWriter {
 
   bool is_bulk_busy_ = false, has_skipped_audit_ = false;
   env::Backoff snapshot_backoff_{2 * parts_.options.interval,
-                                 2 * parts_.options.audit_intervals* parts_.options.interval};
+                                 2 * parts_.options.audit_intervals * parts_.options.interval};
   env::Instant next_snapshot_;
   env::Instant audited_at_ = now() - parts_.options.audit_intervals * parts_.options.interval;
 };

@@ -23,11 +23,11 @@
 #include "peer/peer_endpoints.h"
 #include "peer/peer_status.h"
 #include "peer/raft_transport.h"
-#include "test/transport/grpc/fixture.h"
 #include "test/manual_executor.h"
 #include "test/support/eventually.h"
 #include "test/support/recording_logger.h"
 #include "test/support/reserved_port.h"
+#include "test/transport/grpc/fixture.h"
 
 namespace holdfast::peer {
 namespace {

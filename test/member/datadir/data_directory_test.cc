@@ -10,12 +10,12 @@
 #include "membership/v2_store.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
+#include "test/state/membership/v2_put.h"
 #include "test/storage/backend/bbolt_fixture.h"
 #include "test/storage/backend/failing_engine.h"
 #include "test/storage/backend/image_file.h"
-#include "test/state/membership/v2_put.h"
-#include "test/throwing_process.h"
 #include "test/storage/wal/wal_fixture.h"
+#include "test/throwing_process.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::datadir {

@@ -3,8 +3,8 @@
 
 #include "gtest/gtest.h"
 #include "membership/v2_store.h"
-#include "test/storage/backend/bbolt_fixture.h"
 #include "test/state/membership/v2_put.h"
+#include "test/storage/backend/bbolt_fixture.h"
 
 namespace holdfast::datadir {
 namespace {

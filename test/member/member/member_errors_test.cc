@@ -4,9 +4,9 @@
 #include "gmock/gmock.h"
 #include "membership/initial_cluster.h"
 #include "raft_internal.pb.h"
+#include "test/member/member/member_world.h"
 #include "test/storage/backend/bbolt_fixture.h"
 #include "test/storage/backend/failing_engine.h"
-#include "test/member/member/member_world.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::member {

@@ -5,10 +5,10 @@
 
 #include "apply/kv_operations.h"
 #include "rpc.pb.h"
-#include "test/state/apply/oracle_text.h"
-#include "test/state/apply/random_requests.h"
 #include "test/member/member/member_world.h"
 #include "test/member/server/reply.h"
+#include "test/state/apply/oracle_text.h"
+#include "test/state/apply/random_requests.h"
 
 namespace holdfast::member {
 namespace {

@@ -5,9 +5,9 @@
 #include <gtest/gtest.h>
 
 #include "server/single_flight.h"
-#include "test/storage/backend/test_world.h"
 #include "test/foundation/limits/fake_requester.h"
 #include "test/manual_executor.h"
+#include "test/storage/backend/test_world.h"
 
 namespace holdfast::server {
 namespace {

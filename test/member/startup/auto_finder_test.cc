@@ -5,8 +5,8 @@
 #include "datadir/member_identity.h"
 #include "gtest/gtest.h"
 #include "sim/sim_disk.h"
-#include "test/member/cluster/fake_remote.h"
 #include "test/manual_executor.h"
+#include "test/member/cluster/fake_remote.h"
 #include "test/throwing_process.h"
 
 namespace holdfast::startup {

@@ -5,8 +5,8 @@
 #include "base/errors.h"
 #include "gtest/gtest.h"
 #include "membership/initial_cluster.h"
-#include "test/member/cluster/fake_remote.h"
 #include "test/manual_executor.h"
+#include "test/member/cluster/fake_remote.h"
 #include "test/member/startup/fake_names.h"
 
 namespace holdfast::startup {

@@ -2,8 +2,8 @@
 #include <gtest/gtest.h>
 
 #include "grpc/grpc_wire.h"
-#include "test/transport/grpc/client_fixture.h"
 #include "test/foundation/limits/action_counter.h"
+#include "test/transport/grpc/client_fixture.h"
 
 namespace holdfast::grpc {
 namespace {

@@ -15,8 +15,8 @@
 #include "base/check.h"
 #include "grpc/grpc_client.h"
 #include "http/http_client.h"
-#include "test/transport/grpc/fixture.h"
 #include "test/support/eventually.h"
+#include "test/transport/grpc/fixture.h"
 
 namespace holdfast::grpc {
 

@@ -6,8 +6,8 @@
 #include <string>
 #include <string_view>
 
-#include "test/transport/grpc/fixture.h"
 #include "test/support/temporary_directory.h"
+#include "test/transport/grpc/fixture.h"
 
 namespace holdfast::grpc {
 

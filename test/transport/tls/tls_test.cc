@@ -13,9 +13,9 @@
 #include "gmock/gmock.h"
 #include "grpc/grpc_client.h"
 #include "http/http_client.h"
-#include "test/transport/grpc/programs.h"
 #include "test/support/eventually.h"
 #include "test/support/recording_logger.h"
+#include "test/transport/grpc/programs.h"
 #include "tls/credentials.h"
 
 namespace holdfast::tls {
