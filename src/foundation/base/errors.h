@@ -117,3 +117,14 @@ absl::Status failed_precondition(std::string_view message);
   do {                                                                                               \
     if (absl::Status returned_status = (__VA_ARGS__); !returned_status.ok()) return returned_status; \
   } while (false)
+
+// Evaluates an absl::StatusOr, and returns its status from the calling function unless it is OK. Otherwise moves the
+// value into `target`, which may be a declaration: ASSIGN_OR_RETURN(const auto file, files.open(path));
+// It expands to several statements, so it needs braces as the body of an `if` or a loop.
+#define ASSIGN_OR_RETURN(target, ...) HOLDFAST_ASSIGN_OR_RETURN(HOLDFAST_UNIQUE(__LINE__), target, __VA_ARGS__)
+#define HOLDFAST_ASSIGN_OR_RETURN(result, target, ...) \
+  auto result = (__VA_ARGS__);                         \
+  if (!result.ok()) return std::move(result).status(); \
+  target = *std::move(result) /* NOLINT(bugprone-macro-parentheses): a declaration */
+#define HOLDFAST_UNIQUE(line) HOLDFAST_PASTE(result_in_line_, line)
+#define HOLDFAST_PASTE(first, second) first##second

@@ -1,8 +1,10 @@
 // Compares the error codes and texts with a second list, taken from etcd's documentation and clients.
 #include "base/errors.h"
 
+#include <memory>
 #include <set>
 
+#include "absl/status/statusor.h"
 #include "gtest/gtest.h"
 
 namespace holdfast {
@@ -147,6 +149,20 @@ TEST(Errors, AreRecognizedAndDistinguished) {
   }
   EXPECT_FALSE(is(absl::OkStatus(), EtcdError::empty_key));
   EXPECT_FALSE(is(make_status(Code::kUnknown, text(EtcdError::empty_key)), EtcdError::empty_key));
+}
+
+TEST(Errors, AssignOrReturnMovesTheValueOrReturnsTheError) {
+  using Number = absl::StatusOr<std::unique_ptr<int>>;
+  const auto sum = [](Number first, Number second) -> absl::StatusOr<int> {
+    ASSIGN_OR_RETURN(const auto declared, std::move(first));
+    std::unique_ptr<int> assigned;
+    ASSIGN_OR_RETURN(assigned, std::move(second));
+    return *declared + *assigned;
+  };
+  const absl::Status first = invalid_argument("first"), second = invalid_argument("second");
+  EXPECT_EQ(sum(std::make_unique<int>(1), std::make_unique<int>(2)), absl::StatusOr<int>(3));
+  EXPECT_EQ(sum(std::make_unique<int>(1), second).status(), second);
+  EXPECT_EQ(sum(first, second).status(), first);
 }
 
 TEST(Errors, TableIsComplete) {
