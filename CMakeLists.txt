@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(holdfast VERSION 0.2.1 LANGUAGES CXX)
 
 if(NOT CMAKE_BUILD_TYPE)
@@ -24,6 +24,7 @@ set(HOLDFAST_LINKER "" CACHE STRING "The argument of -fuse-ld, or empty for the 
 set(HOLDFAST_SANITIZE "" CACHE STRING "address (with undefined) or thread")
 
 list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
+include(compiler)
 include(layers)
 include(holdfast)
 

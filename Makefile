@@ -2,8 +2,7 @@
 # JOBS limits the number of parallel compiler and test processes.
 JOBS ?= $(shell nproc)
 export JOBS
-# The system's binaries come before those in /usr/local/bin, pyenv or conda.
-export PATH := /usr/bin:/usr/sbin:$(PATH)
+export PATH := $(CURDIR)/.venv/bin:$(PATH):/usr/sbin
 record = $(if $(filter 1,$(RECORD)),--record)
 
 # The words after `test-long` are names of parts, not targets.
@@ -52,7 +51,7 @@ help:
 	@echo '  make fuzz        Run every fuzz target for SECONDS_EACH seconds of CPU time (default: 60)'
 	@echo '  make lint        Run clang-format, and clang-tidy on changed lines; ARGS=--all checks all lines'
 	@echo '  make tidy        Check the coding rules in HACKING.md'
-	@echo '  make deps        Install the Debian packages that `make test` needs'
+	@echo '  make deps        Install the packages that `make test` needs'
 	@echo
 	@echo 'Measure:'
 	@echo '  make bench       Compare performance with etcd; see docs/benchmarks.md'

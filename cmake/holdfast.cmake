@@ -54,9 +54,9 @@ pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 
 add_compile_options(-Wall -Wextra -Wno-unused-parameter -Wno-missing-field-initializers -Werror=return-type)
+add_compile_options(-Wno-cpp)  # Debian's Abseil includes <ciso646>, which has a #warning
 if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
-  # False warnings of g++ 12: for "text" + std::string, and for source files that a unity build includes.
-  add_compile_options(-Wno-restrict -Wno-subobject-linkage)
+  add_compile_options(-Wno-subobject-linkage)  # a false warning for source files that a unity build includes
   # Collecting garbage only above 1 GiB saves about 7 % of the compile time, and costs 15 % more memory.
   add_compile_options(--param=ggc-min-heapsize=1048576)
 else()

@@ -17,10 +17,12 @@ find_library(GRPC_LIBRARY grpc REQUIRED)
 find_library(GPR_LIBRARY gpr REQUIRED)
 add_library(grpcpp INTERFACE)
 target_link_libraries(grpcpp INTERFACE ${GRPCPP_LIBRARY} ${GRPC_LIBRARY} ${GPR_LIBRARY} absl::cord absl::synchronization)
-find_program(PYTHON python3 REQUIRED)
+set(PYTHON ${PROJECT_SOURCE_DIR}/.venv/bin/python3 CACHE FILEPATH "A Python with the packages in pyproject.toml")
 if(NOT HOLDFAST_LINKER)
-  find_program(LLD ld.lld REQUIRED)
-  add_link_options(-fuse-ld=lld)  # for this directory and those below it
+  find_program(LLD ld.lld-22 REQUIRED)
+  file(REAL_PATH ${LLD} lld)
+  cmake_path(GET lld PARENT_PATH lld)
+  add_link_options(-B${lld} -fuse-ld=lld)  # for this directory and those below it
 endif()
 
 set(reports ${PROJECT_BINARY_DIR}/reports)

@@ -6,7 +6,8 @@
     tools/reference_etcd.py 3.6.14     any other release since 3.5: the server alone
 
 The sources are etcd's published Go modules. The reference is built with the same Go release as its official binaries, because
-Go's libraries decide much of etcd's behaviour. That Go is downloaded, also as a module, unless the machine has it.
+Go's libraries decide much of etcd's behaviour: built with Go 1.27, etcd 3.7.5 rejects certificates with an IPv4-mapped
+address. That Go is downloaded, also as a module.
 """
 import functools
 import json
@@ -46,15 +47,11 @@ def go(program, folder, *arguments):
 
 
 @functools.cache
-def find_go(release=GO_RELEASE, accepts_later=False):
-    """Returns the path of the machine's `go` if it is that release, or else of a downloaded one. With `accepts_later`,
-    any release of the same or a later series will do."""
-    installed = shutil.which("go") or sys.exit("reference_etcd.py: Go is not installed (tools/install-deps test)")
-    version, system, architecture = go(installed, "/", "env", "GOVERSION", "GOHOSTOS", "GOHOSTARCH").splitlines()
-    actual, wanted = (tuple(map(int, re.findall(r"\d+", each)[:3])) for each in (version, release))
-    if actual == wanted or (accepts_later and actual[:2] >= wanted[:2]):
-        return installed
-    toolchain = f"golang.org/toolchain@v0.0.1-go{release}.{system}-{architecture}"
+def find_go():
+    """Returns the path of the Go of the reference release, which it downloads if necessary."""
+    installed = shutil.which("go") or sys.exit("reference_etcd.py: PATH has no go")
+    system, architecture = go(installed, "/", "env", "GOHOSTOS", "GOHOSTARCH").splitlines()
+    toolchain = f"golang.org/toolchain@v0.0.1-go{GO_RELEASE}.{system}-{architecture}"
     directory = pathlib.Path(json.loads(go(installed, "/", "mod", "download", "-json", toolchain))["Dir"])
     for program in [*directory.glob("bin/*"), *directory.glob("pkg/tool/*/*")]:
         program.chmod(0o555)  # modules have no executable files

@@ -10,7 +10,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # All parts of tools/run-tests but latest-toolchain, which needs GCC 16.
+        # All parts of tools/run-tests.
         # test/packages/release_test.py compares the lists.
         part: [optimized, optimized-unit, tsan, lint,
                e2e, etcd-releases, chaos, hostile, honest, clients, console, packages, release, kubeadm, backup, helm, benchmarks,

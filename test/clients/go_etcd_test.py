@@ -8,15 +8,12 @@ import unittest
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "e2e"))
 import harness  # noqa: E402
-import reference_etcd  # noqa: E402
-import toolchains  # noqa: E402
 
 MODULE = os.path.join(HERE, "go")
 
 
 def go(*arguments, seconds, **environment):
-    program = reference_etcd.find_go(toolchains.GO, accepts_later=True)
-    return subprocess.run([program, *arguments], cwd=MODULE, capture_output=True, text=True, timeout=seconds,
+    return subprocess.run(["go", *arguments], cwd=MODULE, capture_output=True, text=True, timeout=seconds,
                           env={**os.environ, "GOFLAGS": "-mod=readonly", **environment})
 
 

@@ -14,7 +14,6 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "e2e"))
 import harness  # noqa: E402
 import over_a_restart  # noqa: E402
-import toolchains  # noqa: E402
 
 SOURCES = os.path.join(HERE, "java")
 POM = pathlib.Path(SOURCES, "pom.xml")
@@ -22,17 +21,17 @@ FOLDER = os.environ.get("HOLDFAST_JETCD_FOLDER") or \
     os.path.join(harness.PROGRAMS, f"jetcd-{zlib.crc32(POM.read_bytes()):08x}")
 
 
-def fetch(java):
+def fetch():
     """Whether the jars are there. Half of them are not enough, so they get their place when all have come."""
     jars = os.path.join(FOLDER, "jars")
     if os.path.isdir(jars):
         return True
     coming = os.path.join(FOLDER, "coming")
     shutil.rmtree(coming, ignore_errors=True)
-    maven = harness.require_current("mvn", java)
+    maven = harness.require_current("mvn")
     try:
         subprocess.run([maven, "-q", "-B", "-f", POM, "dependency:copy-dependencies", f"-DoutputDirectory={coming}",
-                        "-DincludeScope=runtime"], env=toolchains.java_environment(java), check=True, capture_output=True, timeout=240)
+                        "-DincludeScope=runtime"], check=True, capture_output=True, timeout=240)
         os.rename(coming, jars)
     except (OSError, subprocess.SubprocessError):
         return False
@@ -44,11 +43,11 @@ class JavaJetcd(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.launcher = harness.require_current("java").resolve()
-        if not fetch(cls.launcher):
+        if not fetch():
             raise unittest.SkipTest("jetcd can't be fetched from Maven Central")
         cls.classes = os.path.join(FOLDER, "classes")
         cls.class_path = os.pathsep.join([cls.classes, *sorted(glob.glob(os.path.join(FOLDER, "jars", "*.jar")))])
-        subprocess.run([cls.launcher.with_name("javac"), "--release", toolchains.REQUIRED["java"], "-cp", cls.class_path,
+        subprocess.run([cls.launcher.with_name("javac"), "--release", "25", "-cp", cls.class_path,
                         "-d", cls.classes, os.path.join(SOURCES, "Jetcd.java")], check=True)
 
     def java(self, server, what):

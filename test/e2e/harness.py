@@ -16,7 +16,6 @@ import unittest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "tools"))
 import reference_etcd  # noqa: E402
-import toolchains  # noqa: E402
 from free_ports import free_ports  # noqa: E402
 
 # The directory of the binaries. $HOLDFAST_BIN names another server, such as one with a sanitizer.
@@ -204,11 +203,11 @@ def require(condition, reason):
         raise unittest.SkipTest(reason)
 
 
-def require_current(program, java=None):
-    """Returns the path of the release that tools/toolchains.py requires, or of a later one. Skips the test if there is none."""
-    path = toolchains.find(program, java)
-    require(path, f"no {program} {toolchains.REQUIRED[program]}: install it or micromamba, and run `make test-long clients`")
-    return path
+def require_current(program):
+    """Returns the path of the program in PATH. Skips the test if it is older than tools/toolchains requires."""
+    checked = subprocess.run([reference_etcd.ROOT / "tools/toolchains", "check", program], capture_output=True, text=True)
+    require(checked.returncode == 0, checked.stderr.strip())
+    return pathlib.Path(shutil.which(program))
 
 
 def have(*programs):

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -I
+#!/usr/bin/env -S python3 -I
 """Boots Debian 13 in qemu, for tests that need systemd, a container runtime or a kubelet.
 
 Those must never run on the test machine's own kernel. The guest is emulated, has no route out, and discards all changes.

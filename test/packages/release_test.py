@@ -185,7 +185,7 @@ def test_checksums_cover_all_files():
 def test_nightly_workflow_has_all_parts():
     listed = re.search(r"(?s)part: \[(.*?)\]", (ROOT / ".github/workflows/nightly.yml").read_text())[1]
     parts = re.findall(r"(?m)^  (\S+) +\d+ min", run(ROOT / "tools/run-tests", "--help"))
-    assert set(listed.replace(",", " ").split()) == set(parts) - {"test", "latest-toolchain"}
+    assert set(listed.replace(",", " ").split()) == set(parts) - {"test"}
 
 
 class TestLong:

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -I
+#!/usr/bin/env -S python3 -I
 """Regenerates the tables and charts of docs/benchmarks.md from the results that `make bench ARGS=--publish` has saved.
 
     tools/benchmarks/bench_page.py [RESULTS.json [DOCS]]

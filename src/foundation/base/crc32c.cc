@@ -5,7 +5,7 @@
 #if defined(__x86_64__)
 #include <nmmintrin.h>
 #include <wmmintrin.h>
-#elif defined(__aarch64__) && !defined(__clang__)  // clang 14 declares these functions only with -march=...+crc
+#elif defined(__aarch64__)
 #include <arm_acle.h>
 #include <sys/auxv.h>
 #endif
@@ -51,7 +51,7 @@ HOLDFAST_CRC_TARGET inline uint32_t multiply_with_instructions(uint32_t a, uint3
 }
 const bool kHasCrcInstructions = __builtin_cpu_supports("sse4.2");
 const bool kHasMultiplyInstruction = kHasCrcInstructions && __builtin_cpu_supports("pclmul");
-#elif defined(__aarch64__) && !defined(__clang__)
+#elif defined(__aarch64__)
 #define HOLDFAST_CRC_TARGET __attribute__((target("+crc")))
 [[gnu::always_inline]] HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) {
   return __crc32cd(state, word);

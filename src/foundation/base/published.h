@@ -1,6 +1,6 @@
 // Published holds a shared pointer that one thread replaces while others read it. Thread-safe.
 //
-// It stands in for std::atomic<std::shared_ptr>, whose load() releases its lock with relaxed order in libstdc++ 12.
+// It stands in for std::atomic<std::shared_ptr>, whose load() releases its lock with relaxed order in libstdc++.
 // That is a data race with the next store().
 #pragma once
 

@@ -71,10 +71,7 @@ class PublishedRaftState {
   std::atomic<bool> installs_snapshot_{false};
   std::atomic<Fence> fence_{Fence::none};
   std::atomic<int64_t> ticked_{0};
-  // In another cache line, because another thread writes it. With alignas, g++ 12's ASan would misplace it on the
-  // stack.
-  [[maybe_unused]] char padding_[64] = {};
-  std::atomic<uint64_t> applied_{0};
+  alignas(64) std::atomic<uint64_t> applied_{0};  // in another cache line, because another thread writes it
 };
 
 // Checks that this member is still the leader (etcd ensureLeadership; LEA-07). While raft's ticks run on time, no check

@@ -16,7 +16,7 @@ inline constexpr std::string_view kPlatform = "linux/amd64";
 #endif
 
 std::string_view git_sha();   // the commit at build time, or "unknown" outside a git checkout
-std::string_view compiler();  // "g++ 12.2.0"
+std::string_view compiler();  // "g++ 16.2.0"
 
 // Returns the line that an unoptimized binary appends to its version output, including the newline. Empty otherwise.
 std::string_view build_notice();

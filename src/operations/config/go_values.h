@@ -16,8 +16,6 @@ template <class... Fs>
 struct Overloaded : Fs... {
   using Fs::operator()...;
 };
-template <class... Fs>
-Overloaded(Fs...) -> Overloaded<Fs...>;  // clang 14 needs this guide
 
 // Errors: InvalidArgument "parse error" or OutOfRange "value out of range", as in Go's flag package.
 absl::StatusOr<bool> parse_go_bool(std::string_view text);

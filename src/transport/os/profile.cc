@@ -186,7 +186,7 @@ void record_stack(CpuSampler::Buffer& buffer, uintptr_t address) {
   if (State empty = State::empty; !slot.state.compare_exchange_strong(empty, State::writing)) return;
   const bool unsafe = std::ranges::any_of(buffer.unsafe_code, [&](const auto& code) { return code.contains(address); });
   slot.interrupted = reinterpret_cast<void*>(address);
-  // Since glibc 2.35 and gcc 12, the unwinder takes no locks.
+  // Since glibc 2.35, the unwinder takes no locks.
   slot.depth = unsafe ? 0 : backtrace(slot.frames.data(), static_cast<int>(slot.frames.size()));
   slot.state = State::full;
 }

@@ -119,9 +119,7 @@ void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view
   } else {
     MDB_val at = to_val(key), space{value.size() + lmdb::kChecksumBytes, nullptr};
     error_ = mdb_cursor_put(opened->cursor, &at, &space, MDB_RESERVE | flags);
-    // Not std::ranges::copy(), which GCC 12 compiles into a loop over the bytes.
-    char* const to = static_cast<char*>(space.mv_data);
-    if (error_ == 0) std::memcpy(to + value.copy(to, value.size()), &sum, sizeof sum);
+    if (error_ == 0) std::memcpy(std::ranges::copy(value, static_cast<char*>(space.mv_data)).out, &sum, sizeof sum);
   }
   if (error_ != 0) return;
   if (appends) opened->last_key.assign(key);
