@@ -8,12 +8,17 @@ add_custom_target(holdfast_git_sha
 # The output of --libraries. tools/build configures before each build, so the text follows upgrades.
 set(versions_text "The library versions are unknown: this binary wasn't built with `make build` on Debian.\n")
 if(HOLDFAST_SYSTEM_PACKAGES_ONLY)
-  execute_process(COMMAND ${PROJECT_SOURCE_DIR}/cmake/library-versions ${CMAKE_CXX_COMPILER} ${CMAKE_SYSROOT}
+  # cmake/clang.cmake takes the C++ runtime from the g++ in PATH.
+  set(gcc ${CMAKE_CXX_COMPILER})
+  if(CMAKE_CXX_COMPILER_ID STREQUAL Clang)
+    set(gcc g++)
+  endif()
+  execute_process(COMMAND ${PROJECT_SOURCE_DIR}/cmake/library-versions ${gcc} ${CMAKE_SYSROOT}
                   OUTPUT_VARIABLE versions RESULT_VARIABLE status)
   if(status EQUAL 0 AND HOLDFAST_STATIC)
-    set(versions_text "Debian source packages, linked statically:\n${versions}")
+    set(versions_text "GCC's runtime and Debian source packages, linked statically:\n${versions}")
   elseif(status EQUAL 0)
-    set(versions_text "Debian source packages at build time; the shared libraries in use may differ:\n${versions}")
+    set(versions_text "GCC's runtime and Debian source packages at build time; the shared libraries in use may differ:\n${versions}")
   endif()
 endif()
 file(CONFIGURE OUTPUT generated/holdfast_library_versions.h
