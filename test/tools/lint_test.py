@@ -4,6 +4,7 @@ import pathlib
 import subprocess
 import tempfile
 import unittest
+import unittest.mock
 
 import script
 
@@ -39,12 +40,42 @@ class Lint(unittest.TestCase):
         texts = {path: (self.root / path).read_text() for path in self.lint.cpp_files("src")}
         return self.lint.check_with_clang_tidy(self.lint.plan(self.lint.changed_lines(self.base), texts), seconds)
 
-    def test_the_base_is_the_last_recorded_run(self):
-        head = self.lint.git("rev-parse", "--short", "HEAD").strip()
-        for commit, base in (head, head), ("0123abc", "HEAD~1"), ("", "HEAD~1"):
-            self.write("docs/conformance.md", f"| `lint` | all | 2026-12-25 | {commit} | 19 |\n")
-            self.assertEqual(self.lint.default_base(), base)
-            (self.root / "docs/conformance.md").unlink()
+    def test_the_base_advances_only_to_published_commits(self):
+        lint_base = self.lint.lint_base
+        self.write(lint_base.FILE, f"# A comment.\n{self.base}\n")
+        self.assertFalse(lint_base.advance(self.root), "there is no origin/main")
+        self.assertEqual(lint_base.read(self.root), self.base)
+        for name in "published", "local":
+            self.write("src/a.h", f"// {name}\n")
+            self.commit(name)
+        self.lint.git("update-ref", "refs/remotes/origin/main", "HEAD~1")
+        self.assertTrue(lint_base.advance(self.root))
+        self.assertEqual((self.root / lint_base.FILE).read_text(), "# A comment.\n" + self.lint.git("rev-parse", "HEAD~1"))
+
+    def test_all_commits_since_the_base_are_checked_in_a_fresh_clone(self):
+        self.write("test/lint-base.txt", self.base)
+        self.write(".clang-format", "DisableFormat: true\n")
+        for tool in "tools/build", "tools/lint-new-files":
+            self.write(tool, "#!/bin/sh\n")
+            (self.root / tool).chmod(0o755)
+        with unittest.mock.patch("sys.argv", ["lint"]):
+            self.assertEqual(self.lint.main(), 0)
+            for code in FAULTY.replace("divide", "again"), "int one() { return 1; }\n":
+                self.write("src/a.cc", code)
+                self.commit("more")
+            self.assertEqual(self.lint.main(), 1)
+            self.lint.git("update-ref", "refs/remotes/origin/main", "HEAD")
+            self.assertEqual(self.lint.main(), 1)
+
+    def test_moved_lines_are_skipped(self):
+        block = "".join(FAULTY.replace("divide", f"divide{number}") for number in range(6))
+        self.write("src/a.h", block)
+        self.commit("old code")
+        self.base = self.lint.git("rev-parse", "HEAD").strip()
+        (self.root / "src/a.h").write_text("#pragma once\n")
+        self.write("src/a.cc", "int one() { return 1; }\n" + block)
+        self.commit("move, and add a line")
+        self.assertEqual(self.lint.changed_lines(self.base), {"src/a.cc": [[3, 3]]})
 
     def test_only_changed_lines_count(self):
         self.write("src/a.cc", "int one() { return 1; }\n")
