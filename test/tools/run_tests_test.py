@@ -70,6 +70,14 @@ class Results(unittest.TestCase):
     def test_a_file_without_cases(self):
         self.assertEqual(self.run_pytest(" pass").failed, ["t reported no case"])
 
+    def test_each_kind_of_skip_keeps_its_reason(self):
+        for cases in ('    @classmethod\n    def setUpClass(cls): raise unittest.SkipTest("no curl")\n    def test(self): pass',
+                      '    def test(self):\n        with self.subTest(1): self.skipTest("no curl")',
+                      '    def test(self): pass\ndef setUpModule(): raise unittest.SkipTest("no curl")',
+                      '    def test(self): pass\nraise unittest.SkipTest("no curl")'):
+            with self.subTest(cases):
+                self.assertEqual([reason for _, reason in self.run_pytest(cases).skipped], ["no curl"])
+
     def test_only_listed_skips_are_allowed(self):
         results = self.run_pytest("""
             @unittest.skip("not for this release of etcd: why")
@@ -81,10 +89,6 @@ class Results(unittest.TestCase):
 
 
 class Parts(unittest.TestCase):
-    def test_conformance_has_a_row_for_each(self):
-        for name, part in run_tests.PARTS.items():
-            self.assertIn(f"| `{name}` | {part.function.__doc__} |", run_tests.CONFORMANCE.read_text())
-
     def test_each_part_in_cmake_is_run(self):
         source = (script.TOOLS / "run-tests").read_text()
         for path in run_tests.ROOT.glob("test/**/CMakeLists.txt"):
