@@ -1,4 +1,5 @@
 """Counts test cases in the JUnit reports of ctest, GoogleTest and pytest, and judges the reasons for skipping."""
+import ast
 import dataclasses
 import pathlib
 import re
@@ -30,6 +31,13 @@ class Results:
         return f"{self.passed} passed, {len(self.failed)} failed" + (f", {len(self.skipped)} skipped" if self.skipped else "")
 
 
+def reason_of(skipped):
+    if skipped.get("message") == "collection skipped":  # pytest skipped a whole file, and the text is (path, line, "Class: reason")
+        return ast.literal_eval(skipped.text)[2].partition(": ")[2]
+    # GoogleTest puts the source location on a line before the reason.
+    return re.sub(r"^\S+:\d+\n", "", skipped.get("message", "")).strip()
+
+
 def cases_of(test, report):
     """Returns the results in a report of GoogleTest or pytest. A missing, corrupt or empty report is a failure."""
     results = Results()
@@ -43,8 +51,7 @@ def cases_of(test, report):
         if case.find("failure") is not None or case.find("error") is not None:
             results.failed.append(name)
         elif skipped is not None:
-            # GoogleTest puts the source location on a line before the reason.
-            results.skipped.append((name, re.sub(r"^\S+:\d+\n", "", skipped.get("message", "")).strip()))
+            results.skipped.append((name, reason_of(skipped)))
         elif case.get("status") == "notrun":
             results.skipped.append((name, "the case is disabled"))
         else:
