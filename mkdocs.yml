@@ -4,7 +4,7 @@ site_dir: build/site
 use_directory_urls: false  # so that it can be read without a web server; search and copy buttons need one
 strict: true
 theme:
-  name: material  # 8.2 on Debian 12, 9.6 on Debian 13
+  name: material
   logo: repository/apps/console/page/icon.svg
   favicon: repository/apps/console/page/icon.svg
   font: false  # fonts would be loaded from another site
@@ -21,7 +21,7 @@ theme:
       toggle: {icon: material/weather-sunny, name: Switch to light mode}
   features: [content.code.copy, navigation.footer]
 plugins:
-  - search: {separator: '[\s\-,:()\[\]="/]+'}  # by default, Material 9 doesn't find a word in parentheses
+  - search: {separator: '[\s\-,:()\[\]="/]+'}  # by default, Material doesn't find a word in parentheses
 markdown_extensions:
   - admonition
   - pymdownx.highlight

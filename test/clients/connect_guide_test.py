@@ -1,5 +1,6 @@
 """Compiles the programs in docs/connect.md, and runs them against the reference deployment with the guide's certificate."""
 import contextlib
+import importlib.util
 import pathlib
 import random
 import re
@@ -42,9 +43,9 @@ class ConnectGuide(unittest.TestCase):
         self.check("Go", "/mnt/hello")
 
     def test_python(self):
-        harness.require(subprocess.run([sys.executable, "-c", "import etcd3"]).returncode == 0, "python3-etcd3 is not installed")
+        harness.require(importlib.util.find_spec("etcd3"), "etcd3 is not installed")
         self.save("python", "hello.py")
-        self.check("Python", "python3 /mnt/hello.py")
+        self.check("Python", "PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION=python python3 /mnt/hello.py")
 
     def test_java(self):
         java = harness.require_current("java").resolve()

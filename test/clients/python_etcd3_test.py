@@ -1,4 +1,4 @@
-"""Python's etcd3 (Debian's python3-etcd3, which is PyPI's etcd3) against holdfast: what its users call. KV-02 KV-20 KV-26
+"""PyPI's etcd3 against holdfast: what its users call. KV-02 KV-20 KV-26
 TXN-05 TXN-12 WAT-01 WAT-11 LEA-01 LEA-04 CLU-01 MNT-05"""
 import contextlib
 import os
@@ -11,13 +11,15 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import harness  # noqa: E402
 from authority import Authority  # noqa: E402
 
+# etcd3's generated code is too old for protobuf's C implementation. docs/connect.md gives users the same setting.
+os.environ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
 try:
     import etcd3
 except ImportError:
     etcd3 = None
 
 
-@unittest.skipUnless(etcd3 and harness.have("etcdctl"), "python3-etcd3 or etcdctl is not installed")
+@unittest.skipUnless(etcd3 and harness.have("etcdctl"), "etcd3 or etcdctl is not installed")
 class PythonEtcd3(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -103,7 +105,7 @@ class PythonEtcd3(unittest.TestCase):
             time.sleep(0.1)
         self.assertEqual(lease.remaining_ttl, -1)
 
-    # Who finds it taken can't wait: this client and Debian's tenacity disagree on the arguments of a wait function.
+    # Who finds it taken can't wait: this client and current tenacity disagree on the arguments of a wait function.
     def test_lock(self):
         one, two = self.client.lock("name", ttl=20), self.client.lock("name", ttl=20)
         self.assertTrue(one.acquire())
@@ -164,7 +166,7 @@ class PythonEtcd3(unittest.TestCase):
         self.assertEqual(self.client.get("big")[0], value)
 
 
-@unittest.skipUnless(etcd3 and harness.have("etcdctl", "openssl"), "python3-etcd3, etcdctl or openssl is not installed")
+@unittest.skipUnless(etcd3 and harness.have("etcdctl", "openssl"), "etcd3, etcdctl or openssl is not installed")
 class Password(unittest.TestCase):
     # This client sends a token over TLS alone. AUT-05 GEN-11
     def test_user_with_password(self):
@@ -193,7 +195,7 @@ class Password(unittest.TestCase):
             etcd3.client(**address, user="root", password="wrong")
 
 
-@unittest.skipUnless(etcd3 and harness.have("etcdctl"), "python3-etcd3 or etcdctl is not installed")
+@unittest.skipUnless(etcd3 and harness.have("etcdctl"), "etcd3 or etcdctl is not installed")
 class Restart(unittest.TestCase):
     # CLI-14: this client doesn't resume a watch by itself; its user does, at the revision after the last one seen.
     def test_a_killed_server_comes_back(self):

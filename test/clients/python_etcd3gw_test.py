@@ -14,7 +14,7 @@ except ImportError:
     etcd3gw = None
 
 
-@unittest.skipUnless(etcd3gw and harness.have("etcdctl"), "python3-etcd3gw or etcdctl is not installed")
+@unittest.skipUnless(etcd3gw and harness.have("etcdctl"), "etcd3gw or etcdctl is not installed")
 class Etcd3Gateway(unittest.TestCase):
     def setUp(self):
         self.server = harness.Server(harness.HOLDFAST).start()

@@ -37,7 +37,7 @@ def requests():
                     yield f"/{service.full_name}/{method.name}", message.SerializeToString() + PADDING
 
 
-@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "needs python3-grpcio and etcdctl")
+@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "needs grpcio and etcdctl")
 class WithoutQuorum(unittest.TestCase):
     def connect(self, member):
         self.member, self.client = member, rpc.Client(f"127.0.0.1:{member.client_port}")

@@ -62,7 +62,7 @@ def audit_lines(path):
     return [json.loads(line) for line in path.read_text().split("\n")[:-1]]
 
 
-@unittest.skipUnless(rpc.available and harness.have("etcdctl", "openssl"), "etcdctl, openssl or python3-grpcio is not installed")
+@unittest.skipUnless(rpc.available and harness.have("etcdctl", "openssl"), "etcdctl, openssl or grpcio is not installed")
 class Routes(unittest.TestCase):
     def setUp(self):
         for name in "monitor", "v3lock", "v3election":

@@ -80,7 +80,7 @@ class AuditLog(unittest.TestCase):
             for where, content in (("log", server.log()), ("audit log", self.path.read_text()), ("metrics", metrics)):
                 self.assertNotIn(secret, content, where)
 
-    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+    @unittest.skipUnless(rpc.available, "protoc or grpcio is not installed")
     def test_an_odd_encoding_does_not_hide_the_name_in_a_failed_login(self):
         only_go_parses = b"\x7b\x88" + b"\x80" * 8 + b"\x00\x01\x7c"
         with contextlib.closing(rpc.Client(f"127.0.0.1:{self.start().client_port}")) as client:

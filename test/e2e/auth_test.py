@@ -51,7 +51,7 @@ class Changes:
             ("RoleRevokePermission", pb.AuthRoleRevokePermissionRequest(role=role, **self.range()))])
 
 
-@unittest.skipUnless(rpc.available and harness.ETCD_37, "etcd 3.7, protoc or python3-grpcio is not installed")
+@unittest.skipUnless(rpc.available and harness.ETCD_37, "etcd 3.7, protoc or grpcio is not installed")
 class AuthBesideEtcd(unittest.TestCase):
     def setUp(self):
         self.clients, self.servers = [], []
@@ -281,7 +281,7 @@ class AuthBesideEtcd(unittest.TestCase):
             self.assertEqual(state(), before, binary)
 
 
-@unittest.skipUnless(rpc.available and harness.ETCD_37, "etcd 3.7, protoc or python3-grpcio is not installed")
+@unittest.skipUnless(rpc.available and harness.ETCD_37, "etcd 3.7, protoc or grpcio is not installed")
 class AuthInMixedCluster(unittest.TestCase):
     def test_all_members_know_users_and_tokens(self):
         pb = rpc.pb

@@ -58,7 +58,7 @@ class Tokens(unittest.TestCase):
         harness_wait(lambda: all(post(m.url, "/v3/auth/status", {}).get("enabled") for m in cluster.members), 20, str)
         return cluster
 
-    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+    @unittest.skipUnless(rpc.available, "protoc or grpcio is not installed")
     def test_streams_wait_for_the_login_of_their_token(self):
         pb, cluster = rpc.pb, self.start_cluster(harness.HOLDFAST)
         root = log_in(cluster.members[0].url, "root")

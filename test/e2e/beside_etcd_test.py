@@ -108,7 +108,7 @@ class Requests:
         return "Compact", rpc.pb.CompactionRequest(revision=at, physical=True)
 
 
-@unittest.skipUnless(rpc.available and harness.have("etcd", "etcdctl"), "etcd, protoc or python3-grpcio is not installed")
+@unittest.skipUnless(rpc.available and harness.have("etcd", "etcdctl"), "etcd, protoc or grpcio is not installed")
 class BesideEtcd(unittest.TestCase):
     def setUp(self):
         self.clients = []

@@ -17,7 +17,7 @@ except ImportError:
 
 
 @unittest.skipUnless(webdriver and harness.have("chromium", "chromedriver"),
-                     "chromium, chromium-driver or python3-selenium is not installed")
+                     "chromium, chromium-driver or selenium is not installed")
 class BrowserCase(MonitorCase):
     @classmethod
     def setUpClass(cls):

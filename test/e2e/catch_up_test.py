@@ -19,7 +19,7 @@ BESIDES_BYTES_MAX = 64 << 20
 
 
 def setUpModule():
-    harness.require(rpc.available, "protoc or python3-grpcio is not installed")
+    harness.require(rpc.available, "protoc or grpcio is not installed")
 
 
 def anonymous_bytes(member):

@@ -12,7 +12,7 @@ from cluster_harness import Cluster, Member, harness_wait
 
 
 def setUpModule():
-    harness.require(rpc.available, "protoc or python3-grpcio is not installed")
+    harness.require(rpc.available, "protoc or grpcio is not installed")
     network.enter()
 
 

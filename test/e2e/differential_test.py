@@ -109,7 +109,7 @@ class Requests:
         return plain + b"\xf8\x07\x01"  # an unknown field
 
 
-@unittest.skipUnless(harness.have("etcdctl") and VERSION and rpc.available, "etcd, etcdctl or python3-grpcio is not installed")
+@unittest.skipUnless(harness.have("etcdctl") and VERSION and rpc.available, "etcd, etcdctl or grpcio is not installed")
 @unittest.skipIf(VERSION[:2] == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
 class Differential(unittest.TestCase):
     def setUp(self):

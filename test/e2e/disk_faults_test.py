@@ -27,7 +27,7 @@ ALL = {"key": b"k", "range_end": b"l"}
 
 
 def setUpModule():
-    harness.require(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
+    harness.require(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or grpcio is not installed")
 
 
 def value_of(number):

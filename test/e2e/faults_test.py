@@ -17,7 +17,7 @@ SEED = int(os.environ.get("HOLDFAST_E2E_SEED", "1"))
 
 
 def setUpModule():
-    harness.require(rpc.available, "protoc or python3-grpcio is not installed")
+    harness.require(rpc.available, "protoc or grpcio is not installed")
     network.enter()
 
 

@@ -1,4 +1,4 @@
-"""Decodes what an HTTP/2 server sends, for tests that write their own frames. Needs python3-hpack."""
+"""Decodes what an HTTP/2 server sends, for tests that write their own frames. Needs hpack."""
 import collections
 import struct
 

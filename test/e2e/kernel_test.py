@@ -20,8 +20,8 @@ REQUIRED = re.search(r"```text\n(accept .*?)```", (harness.reference_etcd.ROOT /
 
 
 def under_filter(default, *rules):
-    """Returns the words that run a command under a filter. The arguments are expressions for python3-seccomp."""
-    lines = ["import errno, mmap, os, sys", "from seccomp import *", f"f = SyscallFilter({default})",
+    """Returns the words that run a command under a filter. The arguments are expressions for pyseccomp."""
+    lines = ["import errno, mmap, os, sys", "from pyseccomp import *", f"f = SyscallFilter({default})",
              *(f"f.add_rule({rule})" for rule in rules), "f.load()", "os.execv(sys.argv[1], sys.argv[1:])"]
     return [sys.executable, "-c", "\n".join(lines)]
 
@@ -34,7 +34,7 @@ def ctl(member, *words):
 
 class Case(unittest.TestCase):
     def create(self, size, *flags):
-        harness.require(rpc.available and os.geteuid() == 0, "needs root and python3-grpcio")
+        harness.require(rpc.available and os.geteuid() == 0, "needs root and grpcio")
         self.cluster = Cluster(*[harness.HOLDFAST] * size, flags=flags)
         self.addCleanup(self.cluster.close)
         return self.cluster.members

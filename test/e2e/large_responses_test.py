@@ -29,7 +29,7 @@ def pairs_of_json(kvs):
     return [(base64.b64decode(kv["key"]), base64.b64decode(kv["value"])) for kv in kvs]
 
 
-@unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+@unittest.skipUnless(rpc.available, "protoc or grpcio is not installed")
 class LargeAnswers(unittest.TestCase):
     """PAIRS exist at revision `full`, and are deleted by the next one."""
 

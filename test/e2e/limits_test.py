@@ -21,7 +21,7 @@ def field(number, payload):
     return varint(number << 3 | 2) + varint(len(payload)) + payload
 
 
-@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
+@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or grpcio is not installed")
 class Limits(unittest.TestCase):
     def setUp(self):
         self.server = harness.Server(harness.HOLDFAST, "--limit-client-memory=400000000", "--limit-txn-repeated-keys=1000",

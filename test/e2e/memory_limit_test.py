@@ -21,7 +21,7 @@ KERNEL_BYTES = 16 << 20  # for socket buffers, page tables and the program's cod
 
 class MemoryLimit(unittest.TestCase):
     def create(self, size, *flags, binary=harness.HOLDFAST):
-        harness.require(rpc.available and subprocess.run(["unshare", "--mount", "true"]).returncode == 0, "needs root and python3-grpcio")
+        harness.require(rpc.available and subprocess.run(["unshare", "--mount", "true"]).returncode == 0, "needs root and grpcio")
         self.cluster = Cluster(*[binary] * size, flags=["--election-timeout=3000", "--quota-backend-bytes=8000000000", *flags])
         self.addCleanup(self.cluster.close)
         self.folder, self.peaks, done = pathlib.Path(self.cluster.folder), {}, threading.Event()

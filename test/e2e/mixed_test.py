@@ -85,7 +85,7 @@ class Mixed(unittest.TestCase):
         self.assertIn("The keys are equal on 2 endpoints", result.stderr)
 
     # VD-34 VD-35
-    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+    @unittest.skipUnless(rpc.available, "protoc or grpcio is not installed")
     def test_odd_encodings(self):
         theirs, ours = self.start(self.etcd, harness.HOLDFAST)
         client = rpc.Client(f"{ours.host}:{ours.client_port}")
@@ -170,7 +170,7 @@ class Mixed(unittest.TestCase):
 
     # Unusual encodings in a client's request to our member become entries on etcd's members, which would exit if they
     # couldn't unmarshal them.
-    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+    @unittest.skipUnless(rpc.available, "protoc or grpcio is not installed")
     def test_unusual_requests_crash_no_member(self):
         theirs, *ours = self.start(self.etcd, harness.HOLDFAST, harness.HOLDFAST)
         self.make_lead(ours)

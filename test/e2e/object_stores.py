@@ -67,7 +67,7 @@ def serve(kind, folder, command, **variables):
     port, = free_ports(1)
     name, *arguments = command.format(port=port).split()
     program, log, bucket = BUILD / name, pathlib.Path(folder, "log"), kind(port)
-    harness.require(program.exists(), f"no {program.name}: `make test-long backup` installs it with micromamba")
+    harness.require(program.exists(), f"no {program.name}: `make test-long backup` installs it")
     harness.require(harness.have("curl"), "needs curl")
     variables.update(HOME=folder, PATH=f"{program.parent}:{os.environ['PATH']}")
     with log.open("w") as output, subprocess.Popen([program, *arguments], cwd=folder, env=variables, stdout=output, stderr=output) as process:
@@ -88,7 +88,7 @@ def rclone(folder):
 
 
 def moto(folder):
-    return serve(Bucket, folder, "moto/bin/moto_server -H 127.0.0.1 -p {port}")
+    return serve(Bucket, folder, "../.venv/bin/moto_server -H 127.0.0.1 -p {port}")
 
 
 def azurite(folder):

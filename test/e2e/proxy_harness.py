@@ -90,7 +90,7 @@ class WatchStream(Stream):
         return revisions
 
 
-@unittest.skipUnless(rpc.available, "needs protoc and python3-grpcio")
+@unittest.skipUnless(rpc.available, "needs protoc and grpcio")
 class ProxyCase(unittest.TestCase):
     def start(self, *flags, server_flags=()):
         """Starts `server` and `proxy`, with the clients `direct` and `client`."""

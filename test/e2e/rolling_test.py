@@ -16,7 +16,7 @@ from harness import ETCD, HOLDFAST, UTL
 SERIES = harness.version_of(ETCD)[:2]
 
 
-@unittest.skipUnless(SERIES and rpc.available and harness.have("etcdctl"), "etcd, etcdctl or python3-grpcio is not installed")
+@unittest.skipUnless(SERIES and rpc.available and harness.have("etcdctl"), "etcd, etcdctl or grpcio is not installed")
 @unittest.skipIf(SERIES == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
 class Rolling(unittest.TestCase):
     def start(self, binary):

@@ -1,5 +1,5 @@
 """gRPC client for requests that etcdctl can't send. It generates the messages from proto/ at run time. Needs protoc
-and Debian's python3-grpcio; `available` tells whether they are installed."""
+and grpcio; `available` tells whether they are installed."""
 import atexit
 import os
 import shutil

@@ -18,7 +18,7 @@ ON_REQUEST = "--scrub-interval=0"
 
 
 def setUpModule():
-    harness.require(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
+    harness.require(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or grpcio is not installed")
 
 
 def load(member, megabytes):

@@ -15,7 +15,7 @@ from cluster_harness import harness_wait
 KEYS = int(os.environ.get("HOLDFAST_KEYS", "60000"))
 
 
-@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
+@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or grpcio is not installed")
 class Space(unittest.TestCase):
     def start(self, quota, *flags):
         self.server = harness.Server(harness.HOLDFAST, f"--quota-backend-bytes={quota}", *flags).start()

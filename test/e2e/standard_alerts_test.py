@@ -29,7 +29,7 @@ def active(member, method):
     return started - sum(codes(member, method).values())
 
 
-@unittest.skipUnless(rpc.available, "needs python3-grpcio and protoc")
+@unittest.skipUnless(rpc.available, "needs grpcio and protoc")
 class StandardAlerts(MonitorCase):
     binary = harness.HOLDFAST
 

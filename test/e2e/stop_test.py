@@ -30,7 +30,7 @@ class Signals(unittest.TestCase):
         self.assertIn('"stopped"', server.log())
 
 
-@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or python3-grpcio is not installed")
+@unittest.skipUnless(rpc.available and harness.have("etcdctl"), "etcdctl, protoc or grpcio is not installed")
 class WhileWorking(unittest.TestCase):
     """Each call runs in a thread that repeats it until the member has stopped."""
 
@@ -41,7 +41,7 @@ class WhileWorking(unittest.TestCase):
         pb, numbers = rpc.pb, itertools.count()
 
         def stream(path, request, response):
-            # Streams that share a channel of python3-grpcio can hang after the server has exited.
+            # Streams that share a channel of grpcio can hang after the server has exited.
             own = rpc.Client(address, **{"grpc.use_local_subchannel_pool": 1})
             self.addCleanup(own.close)
             call = own.channel.unary_stream(path, lambda m: m.SerializeToString(), response.FromString)

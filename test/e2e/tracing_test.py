@@ -1,11 +1,10 @@
 """Runs members with distributed tracing and a collector. TLS-15 F-090..094"""
 import concurrent.futures
 import os
-import subprocess
-import sys
-import tempfile
 import unittest
 import urllib.request
+
+from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 import harness
 import rpc
@@ -55,7 +54,7 @@ def attributes(message):
     return {a.key: getattr(a.value, a.value.WhichOneof("value")) for a in message.attributes}
 
 
-@unittest.skipUnless(rpc.available, "needs protoc and python3-grpcio")
+@unittest.skipUnless(rpc.available, "needs protoc and grpcio")
 class TracingTest(unittest.TestCase):
     def setUp(self):
         self.collector = Collector()
@@ -168,14 +167,6 @@ class TracingTest(unittest.TestCase):
             self.start("--distributed-tracing-address=nowhere")
 
     def test_opentelemetry_reads_the_messages(self):
-        directory = self.enterContext(tempfile.TemporaryDirectory())
-        # The last version that works with Debian 12's protobuf.
-        install = [sys.executable, "-m", "pip", "install", "--no-deps", "--retries=0", "--target", directory,
-                   "opentelemetry-proto==1.27.0"]
-        if subprocess.run(install, capture_output=True).returncode != 0:
-            self.skipTest("pip can't install opentelemetry-proto")
-        sys.path.insert(0, directory)
-        from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
         self.start_collector()
         client = self.start("--distributed-tracing-service-name=store", "--distributed-tracing-instance-id=one")
         self.traced(client, "Txn", pb.TxnRequest(success=[{"request_put": {"key": b"k"}}]))

@@ -2,6 +2,7 @@
 import pathlib
 import subprocess
 import sys
+import sysconfig
 import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -47,7 +48,8 @@ class Machines:
         self.namespaces = subprocess.Popen(
             ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", ROOT / "test/guides/machines.sh"], cwd=self.directory,
             env={"PATH": "/usr/bin:/usr/sbin", "SOURCE": ROOT, "PROGRAMS": harness.PROGRAMS, "ETCD_SERVER": etcd,
-                 "ETCD_PROGRAMS": pathlib.Path(harness.ETCD_37).parent, "STORAGE": storage},
+                 "ETCD_PROGRAMS": pathlib.Path(harness.ETCD_37).parent, "STORAGE": storage, "PYTHON_HOME": sys.base_prefix,
+                 "PYTHON_VERSION": sysconfig.get_config_var("LDVERSION"), "PYTHON_PACKAGES": sysconfig.get_path("platlib")},
             stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         assert self.namespaces.stdout.readline() == b"ready\n"
 

@@ -6,9 +6,15 @@
 # process list. Holdfast's and etcd's packages look installed, but nothing runs.
 set -euo pipefail
 umask 022
-# The mounts below may hide the source tree and the binaries.
-mkdir bin source mnt
+# The mounts below may hide the source tree, the binaries and the tests' Python, which replaces any in /usr/bin.
+mkdir bin source mnt python packages
 mount --rbind "$SOURCE" source
+mount --rbind "$PYTHON_HOME" python
+mount --rbind "$PYTHON_PACKAGES" packages
+install /dev/stdin bin/python3 <<END
+#!/bin/sh
+LD_LIBRARY_PATH=/srv/python/lib PYTHONPATH=/srv/packages exec /srv/python/bin/python$PYTHON_VERSION "\$@"
+END
 for program in "$PROGRAMS"/holdfast{,ctl,utl,-bench} "$ETCD_SERVER" "$ETCD_PROGRAMS"/etcd{ctl,utl} \
   "$SOURCE"/{test/guides/bin/*,apps/*/holdfast-migrate}; do
   install "$program" bin

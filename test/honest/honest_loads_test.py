@@ -42,7 +42,7 @@ class Case:
     """Its subclasses choose the `binary`."""
 
     def setUp(self):
-        harness.require(rpc.available and self.binary, "needs etcd 3.7, protoc and python3-grpcio")
+        harness.require(rpc.available and self.binary, "needs etcd 3.7, protoc and grpcio")
 
     def start_server(self, *flags, prefix=()):
         server = harness.Server(self.binary, *FLAGS, *flags)

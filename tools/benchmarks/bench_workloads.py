@@ -368,7 +368,7 @@ class WorkloadMeasurements:
 
     def measure_workloads(self, group, label):
         if not rpc.available:
-            raise Failure("protoc or python3-grpcio is missing; run `tools/install-deps build bench`")
+            raise Failure("protoc or grpcio is missing; run `tools/install-deps build bench`")
         function, n = GROUPS[group]
         n = max(n // (200 if self.args.smoke else 20 if self.args.quick else 1), 1)
         for factor in FACTORS:
