@@ -105,6 +105,11 @@ class Lint(unittest.TestCase):
         self.write("src/a.h", "int defined_in_a_header = 1;\n")
         self.assertFalse(self.passes())
 
+    def test_a_source_file_that_cmake_does_not_know_fails(self):
+        self.write("src/unknown.cc", "int one() { return 1; }\n")
+        with self.assertRaisesRegex(SystemExit, "no compiler flags for src/unknown.cc"):
+            self.passes()
+
     def test_it_fails_when_the_time_runs_out(self):
         self.write("src/a.cc", "int one() { return 1; }\n")
         self.assertFalse(self.passes(seconds=0))
