@@ -26,8 +26,11 @@ cross = $(if $(filter-out $(machine) arm64,$(ARCH)),$(error ARCH must be $(machi
 preset = $(or $(cross),release)
 programs = holdfast holdfastctl holdfastutl
 packed = $(programs) holdfast-bench holdfast-client
+comma = ,
+release_cross = $(filter-out $(machine),arm64)
+release_toolchains = g++,cmake,python3$(if $(release_cross),$(comma)aarch64-linux-gnu-g++)
 
-.PHONY: help deps build release image demo run cluster check test coverage hostile package docs bench lint tidy fuzz clean
+.PHONY: help deps build install release image demo run cluster check test coverage hostile package docs bench lint tidy fuzz clean
 
 help:
 	@echo 'Try it:'
@@ -37,6 +40,7 @@ help:
 	@echo
 	@echo 'Build:'
 	@echo '  make build       Build optimized binaries in build/release/bin'
+	@echo '  make install     Build and install them, with units and manual pages, in PREFIX (default: /usr/local); takes DESTDIR'
 	@echo '  make package     Build Debian packages in build/release/packages; ARCH=arm64 cross-compiles into build/arm64'
 	@echo '  make image       Build a container image for `docker load` or `podman load`; ARCH=arm64 cross-compiles'
 	@echo '  make release     Build all release files for amd64 and arm64 in dist, using Debian 13'
@@ -64,18 +68,26 @@ build:
 	@tools/install-deps build
 	@tools/build release $(programs)
 
+install: export PREFIX ?= /usr/local
+install:
+	@tools/install-deps build install
+	@tools/build release $(packed)
+	cmake --install build/release --prefix "$$PREFIX"
+
+# A release is built with the pinned toolchains, whatever PATH has, so that others can reproduce it.
 release:
 ifeq ($(shell grep -sx 'VERSION_ID="13"' /etc/os-release),)
 	@echo 'Releases are built on Debian 13. Building HEAD in a temporary Debian 13 system, which needs root.'
 	@tools/install-deps clean-root
 	@mkdir -p dist
-	@tools/clean-root --release=13 --bind '$(CURDIR)/dist:/root/holdfast/dist' \
+	@tools/clean-root --release=13 --toolchains=$(release_toolchains) --bind '$(CURDIR)/dist:/root/holdfast/dist' \
 	  sh -c 'apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq upgrade && make release JOBS=$(JOBS)'
 else
-	@tools/install-deps build package rpm image $(if $(filter arm64,$(machine)),,cross)
-	@tools/build release $(packed)
-	@$(if $(filter arm64,$(machine)),,tools/sysroot && tools/build arm64 $(packed))
-	@tools/release build/release $(if $(filter arm64,$(machine)),,build/arm64)
+	@set -e; bin=$$(tools/toolchains install $(subst $(comma), ,$(release_toolchains))); export PATH="$$bin:$$PATH"; \
+	  tools/install-deps build package rpm image $(if $(release_cross),cross); \
+	  tools/build release $(packed); \
+	  $(if $(release_cross),tools/sysroot; tools/build arm64 $(packed);) \
+	  tools/release build/release $(release_cross:%=build/%)
 endif
 
 image:

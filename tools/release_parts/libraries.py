@@ -1,5 +1,5 @@
-"""Finds the Debian packages whose code is in the binaries of a build, for the bill of materials and the licences. It
-queries the linker, so a new library can't be forgotten."""
+"""Finds the libraries whose code is in the binaries of a build, for the bill of materials and the licences. It queries the
+linker, so a new library can't be forgotten. Each file must come from Debian or be part of GCC's runtime."""
 import collections
 import functools
 import hashlib
@@ -10,9 +10,10 @@ import re
 import subprocess
 import urllib.parse
 
+from . import gcc
 from .build import PROGRAMS, ROOT, date, fail, git, run
 
-# SPDX expressions, by Debian's source package.
+# SPDX expressions, by Debian's source package, and for GCC's runtime.
 LICENSES = {
     "abseil": "Apache-2.0", "boost": "BSL-1.0", "c-ares": "MIT", "expat": "MIT", "fmtlib": "MIT",
     "gcc": "GPL-3.0-or-later WITH GCC-exception-3.1", "glibc": "LGPL-2.1-or-later", "jemalloc": "BSD-2-Clause",
@@ -22,7 +23,7 @@ LICENSES = {
 HEADER_ONLY = "usr/include/boost/asio.hpp", "usr/include/fmt/format.h"
 SYSROOT = ROOT / "build/arm64-root"  # of tools/sysroot
 
-Library = collections.namedtuple("Library", "source version license copyright")
+Library = collections.namedtuple("Library", "source version license copyright distribution", defaults=["Debian"])
 
 
 def debian_release():
@@ -39,16 +40,14 @@ def package_with(file):
     for path in str(file), str(file).removeprefix("/usr"):  # dpkg lists some files with their old path in /lib
         if owner := subprocess.run(["dpkg-query", "-S", path], capture_output=True, text=True).stdout:
             return run("dpkg-query", "-s", owner.split(": ")[0]), pathlib.Path("/")
-    return fail(f"{file} belongs to no Debian package")
+    return fail(f"{file} was linked, but belongs to neither a Debian package nor GCC's runtime. Use Debian's libraries.")
 
 
 def library_with(file):
     control, root = package_with(file)
     fields = dict(re.findall(r"(?m)^(\w+): (.*)$", control))
     source, version = re.match(r"(\S+)(?: \((.*)\))?", fields.get("Source", fields["Package"])).groups()
-    if source.endswith("-cross") and (gcc := re.search(r"(?m)^Built-Using:.* (gcc-\d+) \(= (.*?)\)", control)):
-        source, version = gcc.groups()  # Debian fixes gcc without rebuilding the cross compiler
-    family = re.sub(r"^(gcc|boost).*", r"\1", source)
+    family = re.sub(r"^boost.*", "boost", source)
     if family not in LICENSES:
         fail(f"the licence of {source} ({file}) isn't in {__file__}")
     text = (root / "usr/share/doc" / fields["Package"] / "copyright").read_text()
@@ -61,16 +60,18 @@ def library_with(file):
 def libraries_of(build):
     inputs = {word.rstrip(":") for name in PROGRAMS for word in (build.folder / f"{name}.inputs").read_text().split()}
     files = {pathlib.Path(os.path.realpath(build.folder / word)) for word in inputs if word.endswith((".a", ".o"))}
-    files = {file for file in files if not file.is_relative_to(build.folder)}
+    compiler = gcc.compiler_of(build.folder)
+    files = {file for file in files if not file.is_relative_to(build.folder) and file.parent != compiler.runtime_directory}
     root = SYSROOT if any(file.is_relative_to(SYSROOT) for file in files) else pathlib.Path("/")
     files = {file for file in files if not file.name.startswith("libabsl_") or file.name == "libabsl_base.a"}  # to save time
     found = {library.source: library for library in map(library_with, sorted(files | {root / path for path in HEADER_ONLY}))}
-    return sorted(found.values())
+    runtime = Library(gcc.NAME, compiler.version, LICENSES[gcc.NAME], compiler.notice(), compiler.distribution)
+    return sorted([runtime, *found.values()])
 
 
 def licenses(build):
     """Returns a text with the notices of all libraries, and the licences to which these refer."""
-    parts = ["Holdfast's binaries contain the libraries below, unchanged, as Debian has built them. Their source code is at\n"
+    parts = ["Holdfast's binaries contain the libraries below, unchanged. Debian has built all but gcc, and their source code is at\n"
              "https://snapshot.debian.org/package/NAME/VERSION/. To link the binaries with another version of a library, install\n"
              "that version and run `make build` in Holdfast's source code.\n"]
     parts += [f"{each.source} {each.version} ({each.license})\n\n{each.copyright}" for each in libraries_of(build)]
@@ -93,7 +94,11 @@ def bill_of_materials(build):
     relations = [relation("DOCUMENT", "DESCRIBES", "holdfast")]
     for each in libraries_of(build):
         url = f"pkg:deb/debian/{each.source}@{urllib.parse.quote(each.version)}?arch=source&distro=debian-{debian}"
-        packages.append(package(each.source, each.version, each.license, "Debian", externalRefs=[
+        origin = {}
+        if each.source == gcc.NAME:
+            url = f"pkg:generic/gcc@{each.version}"
+            origin["sourceInfo"] = f"libstdc++ and libgcc of {each.distribution}"
+        packages.append(package(each.source, each.version, each.license, each.distribution.split()[0], **origin, externalRefs=[
             {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl", "referenceLocator": url}]))
         relations.append(relation("holdfast", "STATIC_LINK", each.source))
     digest = hashlib.sha256(json.dumps(packages).encode()).hexdigest()

@@ -6,8 +6,8 @@ import re
 import shutil
 import tempfile
 
-from . import libraries
-from .build import MIGRATE_SCRIPT, PROGRAMS, ROOT, date, epoch, ignored_files, run
+from . import gcc, libraries
+from .build import ROOT, date, epoch, ignored_files, run
 
 MAINTAINER = re.search(r"Maintainer: (.*)", (ROOT / "contrib/debian/control").read_text())[1]
 
@@ -17,18 +17,12 @@ def debs_of(build, contrib=ROOT / "contrib"):
     with tempfile.TemporaryDirectory() as folder:
         debian = pathlib.Path(folder, "source/debian")
         shutil.copytree(contrib / "debian", debian)
-        shutil.copytree(contrib / "systemd", debian, dirs_exist_ok=True)
         shutil.copytree(ROOT / "examples", debian / "examples",
                         ignore=lambda folder, names: [name for name in names if pathlib.Path(folder, name) in ignored_files()])
-        for path in "CHANGELOG.md", "contrib/monitoring/alerts.yaml", "contrib/monitoring/dashboard.json", *ROOT.glob("docs/*.md"):
-            shutil.copy(ROOT / path, debian)
-        for name in *PROGRAMS, "holdfast-bench":
-            (debian / "bin").mkdir(exist_ok=True)
-            (debian / "bin" / name).write_bytes(build.program(name))
-        shutil.copy(MIGRATE_SCRIPT, debian / "bin")
         (debian / "LICENSES-OF-LIBRARIES").write_bytes(libraries.licenses(build))
-        (debian / "holdfast.substvars.in").write_text(
-            "holdfast:Libraries=" + ", ".join(f"{each.source} (= {each.version})" for each in libraries.libraries_of(build)) + "\n")
+        # Static-Built-Using can name only Debian's source packages.
+        sources = [f"{each.source} (= {each.version})" for each in libraries.libraries_of(build) if each.source != gcc.NAME]
+        (debian / "holdfast.substvars.in").write_text(f"holdfast:Libraries={', '.join(sources)}\n")
         (debian / "changelog").write_text(
             f"holdfast ({build.version}) unstable; urgency=medium\n\n"
             f"  * Version {build.version}. The changes are in /usr/share/doc/holdfast/CHANGELOG.md.gz.\n\n"

@@ -1,4 +1,4 @@
-"""Compares bills of materials with the current versions in Debian's archive (docs/decisions/0102)."""
+"""Compares bills of materials with the current versions in Debian's archive, and with the pinned GCC (docs/decisions/0102)."""
 import collections
 import getpass
 import json
@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 import urllib.parse
 
+from . import gcc
 from .build import fail, run
 
 CODENAMES = {"12": "bookworm", "13": "trixie"}
@@ -51,13 +52,17 @@ def download_versions(codename, mirror, keyring):
 
 
 def require_current(bills, mirror=MIRROR, keyring=KEYRING):
-    """Exits unless each library in the SPDX documents `bills` is known to have Debian's current version."""
+    """Exits unless each library in the SPDX documents `bills` is known to have Debian's current version, or is the pinned GCC."""
     archives, problems = {}, []
     for bill in map(json.loads, bills):
         libraries = [each for each in bill["packages"] if each["name"] != "holdfast"]
         if not libraries:
             fail(f"can't tell whether security updates are pending: {bill['name']} lists no libraries")
         for library in libraries:
+            if library["name"] == gcc.NAME:
+                if library["versionInfo"] not in (pinned := gcc.pinned_versions(bill["name"].rpartition("-")[2])):
+                    problems.append(f"{bill['name']}: gcc {library['versionInfo']} -> {' or '.join(pinned)} (tools/toolchains)")
+                continue
             url = re.search(r'pkg:deb/debian/([^@]+)@([^?]+)\?arch=source&distro=debian-(\d+)"', json.dumps(library))
             if not url or url[3] not in CODENAMES:
                 fail(f"can't tell whether security updates are pending: {library['name']} isn't from Debian {' or '.join(CODENAMES)}")
