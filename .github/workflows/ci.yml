@@ -20,7 +20,8 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get install -y --no-install-recommends bzip2 curl
-      - uses: mamba-org/setup-micromamba@v2  # for Java and Node.js
+      - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - run: tools/toolchains install g++ cmake python3 go java mvn node >>"$GITHUB_PATH"
       - run: .ci/run

@@ -22,7 +22,11 @@ jobs:
         run: |
           grep -F "project(holdfast VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt
           grep -E "^## ${GITHUB_REF_NAME#v}, [0-9]{4}-" CHANGELOG.md
-      - run: make release
+      - run: apt-get install -y --no-install-recommends bzip2 curl
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: make release  # installs the pinned toolchains
       - uses: actions/upload-artifact@v4
         with:
           name: dist
