@@ -1,7 +1,7 @@
 # What `cmake --install` adds to the binaries. The Debian and RPM packages are made from the same files.
 include(GNUInstallDirs)
 
-file(GLOB guides CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/docs/*.md)
+file(GLOB guides ${PROJECT_SOURCE_DIR}/docs/*.md)
 install(FILES ${guides} ${PROJECT_SOURCE_DIR}/CHANGELOG.md ${PROJECT_SOURCE_DIR}/LICENSE helm/holdfast/alerts.yaml monitoring/dashboard.json
         TYPE DOC)
 install(FILES systemd/holdfast.sysusers.conf DESTINATION lib/sysusers.d RENAME holdfast.conf)

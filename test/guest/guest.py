@@ -45,8 +45,8 @@ def build():
             unfinished = cache / "unfinished"
             shutil.rmtree(unfinished, ignore_errors=True)
             unfinished.mkdir()
-            subprocess.run([ROOT / "tools/clean-root", "--release=13", "--bind", f"{unfinished}:/output", "--bind-ro", f"{HERE}:/recipe",
-                            "/recipe/make-disk"], stdin=subprocess.DEVNULL, stdout=sys.stderr, check=True)
+            subprocess.run([ROOT / "tools/clean-root", "--release=13", "--toolchains=", "--bind", f"{unfinished}:/output",
+                            "--bind-ro", f"{HERE}:/recipe", "/recipe/make-disk"], stdin=subprocess.DEVNULL, stdout=sys.stderr, check=True)
             unfinished.rename(directory)
     return directory
 

@@ -36,6 +36,11 @@ def setUpModule():
         subprocess.run(f"""cp -r contrib {directory}/new; git archive --prefix=old/ {release}:contrib | tar -x -C {directory}; cd {directory}
                            sed -i 's/-Zxz -z2/-Znone/' */debian/rules; sed -i '1i %global _binary_payload w0.gzdio' */rpm/*.spec""",
                        shell=True, check=True, cwd=guest.ROOT)
+        # The rules of 0.1.0 take these files from debian/.
+        subprocess.run(["sh", "-ec", """cp "$0"/systemd/* CHANGELOG.md docs/install.md docs/client.md "$0/debian"; mkdir "$0/debian/bin" """,
+                        f"{directory}/old"], check=True, cwd=guest.ROOT)
+        for name in "holdfast", "holdfastctl", "holdfastutl", "holdfast-bench":
+            pathlib.Path(directory, "old/debian/bin", name).write_bytes(new.program(name))
         for age, build in ("new", new), ("old", old):
             contrib = pathlib.Path(directory, age)
             debs = debs_of(build, contrib)

@@ -6,7 +6,6 @@ import pathlib
 import re
 import runpy
 import shutil
-import ssl
 import subprocess
 import sys
 import tempfile
@@ -100,14 +99,29 @@ def test_frozen_mirror_of_the_main_archive_fails(check, tmp_path):
     assert "can't tell whether security updates are pending" in check(CURRENT)
 
 
-def test_runtime_of_the_cross_compiler_has_the_version_of_gcc(monkeypatch):
-    control = "Package: dpkg\nSource: gcc-12-cross (15)\nVersion: 12.2.0-14cross1\nBuilt-Using: gcc-12 (= 12.2.0-14)\n"
-    monkeypatch.setattr(libraries, "package_with", lambda _: (control, pathlib.Path("/")))
-    assert libraries.library_with("libstdc++.a")[:2] == ("gcc-12", "12.2.0-14")
+def test_gcc_must_be_the_pinned_release(check):
+    native, cross = (run(ROOT / "tools/toolchains", "pinned", name).strip() for name in ("g++", "aarch64-linux-gnu-g++"))
+    assert check({"gcc": native}) == check({"gcc": cross}) == ""
+    assert f"arm64: gcc 14.2.0 -> {native} or {cross} (tools/toolchains)" in check({"gcc": "14.2.0"})
+
+
+def test_linked_file_from_elsewhere_fails(tmp_path):
+    (tmp_path / "CMakeFiles/4").mkdir(parents=True)
+    (tmp_path / "CMakeFiles/4/CMakeCXXCompiler.cmake").write_text('set(CMAKE_CXX_COMPILER "g++")')
+    runtime, libc = (run("g++", f"-print-file-name={name}").strip() for name in ("libstdc++.a", "libc.a"))
+
+    def link(*files):
+        for name in PROGRAMS:
+            (tmp_path / f"{name}.inputs").write_text(" ".join(files))
+        return libraries.libraries_of.__wrapped__(types.SimpleNamespace(folder=tmp_path))
+    versions = {each.source: each.version for each in link(runtime, libc)}
+    assert versions["gcc"] == run("g++", "-dumpfullversion").strip() and "glibc" in versions
+    with pytest.raises(SystemExit, match="belongs to neither a Debian package nor GCC's runtime"):
+        link(runtime, f"{os.path.dirname(runtime)}/../../../../sysroot/usr/lib/libc.a")
 
 
 def test_upgrade_of_a_header_only_library_is_compiled_in(tmp_path):
-    for path in "tools/build", "tools/install-deps", "CMakePresets.json", "cmake/clang.cmake":
+    for path in "tools/build", "tools/toolchains", ".python-version", "CMakePresets.json", "cmake/clang.cmake":
         (tmp_path / path).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / path, tmp_path / path)
     (tmp_path / "main.cc").write_text('int main() { return\n#include "library.h"\n; }')
@@ -145,6 +159,7 @@ def test_release_runs_the_checks(check, tmp_path, monkeypatch, debian, error):
 def test_binary_prints_its_libraries(name):
     printed = dict(line.split() for line in run(BINARIES / name, "--libraries").splitlines()[1:])
     assert printed["openssl"] == run("dpkg-query", "--show", "--showformat=${source:Version}\n", "libssl-dev").split()[0]
+    assert printed["gcc"] == run("g++", "-dumpfullversion").strip()
     assert "openssl" not in run(BINARIES / name, "--version")
     upgraded = [libraries.Library(*each, "", "") for each in (printed | {"openssl": "9"}).items()]
     with pytest.raises(SystemExit, match=r"differ in: openssl \S+, openssl 9\. "):
@@ -152,7 +167,7 @@ def test_binary_prints_its_libraries(name):
 
 
 def test_key_exchange_of_the_server():
-    checks.require_key_exchange([BINARIES / "holdfast"], "X25519MLKEM768" if ssl.OPENSSL_VERSION_INFO >= (3, 5) else "X25519")
+    checks.require_key_exchange([BINARIES / "holdfast"], "X25519" if libraries.debian_release() == "12" else "X25519MLKEM768")
     with pytest.raises(SystemExit, match="doesn't offer the X448 key exchange"):
         checks.require_key_exchange([BINARIES / "holdfast"], "X448")
 

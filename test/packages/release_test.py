@@ -164,7 +164,7 @@ def test_rpm_passes_rpmlint_and_installs_into_an_empty_root(architecture, tmp_pa
 @each_architecture
 def test_libraries_are_listed_with_their_licenses(architecture):
     names = [each["name"] for each in json.loads(released(f"*-{architecture}.spdx.json").read_text())["packages"]]
-    assert {"holdfast", "glibc", "jemalloc", "lmdb", "openssl", "fmtlib"} <= set(names)
+    assert {"holdfast", "gcc", "glibc", "jemalloc", "lmdb", "openssl", "fmtlib"} <= set(names)
     text = released(f"*-{architecture}-licenses.txt").read_text()
     assert all(f"\n{name} " in text for name in names[1:]) and "GNU LESSER GENERAL PUBLIC LICENSE" in text
 
@@ -175,6 +175,18 @@ def test_binaries_print_the_versions_in_the_bill_of_materials(architecture, tmp_
     with Machine(tmp_path, architecture) as machine:
         for name in "holdfast", "holdfastctl", "holdfastutl":
             assert machine.run(name, "--libraries").splitlines()[1:] == [f"{each['name']} {each['versionInfo']}" for each in packages]
+
+
+@each_architecture
+def test_gcc_is_not_attributed_to_debian(architecture, tmp_path):
+    gcc, = (each for each in json.loads(released(f"*-{architecture}.spdx.json").read_text())["packages"] if each["name"].startswith("gcc"))
+    assert gcc["externalRefs"][0]["referenceLocator"] == f"pkg:generic/gcc@{gcc['versionInfo']}"
+    # GCC signs each object file, including those of its runtime.
+    run("tar", "-xf", released(f"holdfast-v*-{architecture}.tar.gz"), "--strip-components=1", cwd=tmp_path)
+    distribution = gcc["sourceInfo"].removeprefix("libstdc++ and libgcc of ")
+    assert f"GCC: ({distribution}) {gcc['versionInfo']}" in run("readelf", "--string-dump=.comment", tmp_path / "holdfast")
+    sources = run("dpkg-deb", "--field", released(f"holdfast_*_{architecture}.deb"), "Static-Built-Using")
+    assert "glibc (= " in sources and "gcc" not in sources
 
 
 def test_checksums_cover_all_files():
@@ -191,7 +203,7 @@ def test_nightly_workflow_has_all_parts():
 class TestLong:
     @pytest.mark.parametrize("debian", [12, 13])
     def test_archive_works_on_debian(self, debian, tmp_path):
-        run(ROOT / "tools/clean-root", f"--release={debian}", "true")  # fills the cache
+        run(ROOT / "tools/clean-root", f"--release={debian}", "--toolchains=", "true")  # fills the cache
         native = run("dpkg", "--print-architecture").strip()
         cache = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache"))
         run("cp", "-a", cache / f"holdfast/debian-{debian}-{native}", tmp_path / "root")
@@ -200,7 +212,8 @@ class TestLong:
 
     @pytest.mark.parametrize("debian", [12, 13])
     def test_package_installs_on_debian(self, debian):
-        run(ROOT / "tools/clean-root", f"--release={debian}", "--bind-ro", f"{DIST}:/packages", "test/packages/lifecycle")
+        run(ROOT / "tools/clean-root", f"--release={debian}", "--toolchains=python3", "--bind-ro", f"{DIST}:/packages", "sh", "-ec",
+            "test/packages/lifecycle; apt-get -qq install man-db; test/packages/installed.py /usr")
 
     def test_workflows_and_chart_are_valid(self):
         actionlint, helm = ROOT / "build/actionlint/bin/actionlint", ROOT / "build/helm/bin/helm"
@@ -211,9 +224,12 @@ class TestLong:
     def test_another_build_gives_the_same_bytes(self, tmp_path):
         harness.require(not run("git", "-C", ROOT, "status", "--porcelain"), "there are uncommitted changes")
         script = 'git clone --quiet . "$0/elsewhere" && cd "$0/elsewhere" && umask 077 && CCACHE_DIR="$0/cache" TZ=Asia/Tokyo make release'
+        environment = {**os.environ, "XDG_CACHE_HOME": str(tmp_path / "other")}  # the toolchains are elsewhere too
         if platform.freedesktop_os_release()["VERSION_ID"] == "13":
-            run("sh", "-c", script, tmp_path, cwd=ROOT)
+            run("sh", "-c", script, tmp_path, cwd=ROOT, env=environment)
         else:  # `make release` would enter Debian 13 itself, but with the path and time zone of the first build
             script = f"apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq upgrade && {script}"
-            run(ROOT / "tools/clean-root", "--release=13", "--bind", f"{tmp_path}:/mnt", "sh", "-c", script, "/mnt")
+            toolchains = "g++,cmake,python3" + (",aarch64-linux-gnu-g++" if len(ARCHITECTURES) > 1 else "")
+            run(ROOT / "tools/clean-root", "--release=13", f"--toolchains={toolchains}", "--bind", f"{tmp_path}:/mnt",
+                "sh", "-c", script, "/mnt", env=environment)
         assert (tmp_path / "elsewhere/dist/SHA256SUMS").read_text() == (DIST / "SHA256SUMS").read_text()

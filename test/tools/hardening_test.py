@@ -24,8 +24,10 @@ def test_program_is_hardened(program):
     assert "__stack_chk_fail" in symbols
     assert re.search(r"__(mem|str|v?sn?printf|read|explicit_bzero|longjmp)\w*_chk", symbols), "_FORTIFY_SOURCE"
     assert "__glibcxx_assert_fail" in symbols, "_GLIBCXX_ASSERTIONS"
-    # The compiler records its options for each of our source files. Debian's static libraries have no such records.
-    compilations = re.findall(r"GNU C\+\+23 .*", readelf("--string-dump=.debug_str"))
+    assert re.search(r" FUNC .* pthread_join\n", symbols), "cmake/link-static must resolve libstdc++'s weak references"
+    # The compiler records its options for each of our source files. Debian's static libraries have no such records, and
+    # libstdc++'s have GNU's dialects.
+    compilations = re.findall(r"GNU C\+\+23 .* -std=c\+\+23\b.*", readelf("--string-dump=.debug_str"))
     assert compilations
     for options in compilations:
         assert {"-fstack-protector-strong", "-fstack-clash-protection", CONTROL_FLOW.get(platform.machine(), "GNU")} <= set(options.split())
