@@ -10,13 +10,13 @@ import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "test/packages"))
-import installed  # noqa: E402
+import installed
 
 BUILD = pathlib.Path(os.environ["HOLDFAST_TOOLS"]).parent
 
 
 def run(*command, **options):
-    result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **options)
+    result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, **options)
     assert result.returncode == 0, f"{command}\n{result.stdout[-5000:]}"
     return result.stdout
 
@@ -28,7 +28,7 @@ def install(prefix, destdir=""):
 def assert_self_contained(prefix):
     """The binaries may load only libraries of the system and of the prefix, and none of the compiler's directory."""
     for name in installed.PROGRAMS[:-1]:
-        for library in re.findall(r"=> (.*) \(0x", subprocess.run(["ldd", prefix / "bin" / name], capture_output=True, text=True).stdout):
+        for library in re.findall(r"=> (.*) \(0x", installed.attempt(prefix, "ldd", prefix / "bin" / name).stdout):
             assert library.startswith((f"{prefix}/", "/lib/", "/usr/lib/")), f"{name} loads {library}"
 
 
@@ -57,8 +57,8 @@ def test_destdir_gets_all_files_and_keeps_its_settings(tmp_path, prefix, etc):
 @pytest.mark.parametrize("commands", [
     'make install PREFIX="$0"',
     # Without optimization, which changes nothing about the installation.
-    'cmake -B build -DCMAKE_BUILD_TYPE=Debug -DHOLDFAST_DEBUG_LEVEL=0 && cmake --build build -j "${JOBS:-2}" && '
-    'cmake --install build --prefix "$0"'], ids=["make", "cmake"])
+    ('cmake -B build -DCMAKE_BUILD_TYPE=Debug -DHOLDFAST_DEBUG_LEVEL=0 && cmake --build build -j "${JOBS:-2}" && '
+     'cmake --install build --prefix "$0"')], ids=["make", "cmake"])
 def test_clone(tmp_path, commands):
     clone, prefix = tmp_path / "clone", tmp_path / "prefix"
     run("git", "clone", "--quiet", ROOT.as_uri(), clone)

@@ -21,7 +21,7 @@ PROGRAMS = "holdfast", "holdfastctl", "holdfastutl", "holdfast-bench", "holdfast
 
 def attempt(prefix, *command):
     environment = {"PATH": f"{prefix}/bin:/usr/bin:/bin", "MANPATH": f"{prefix}/share/man", "LANG": "C.UTF-8", "MANWIDTH": "1000"}
-    return subprocess.run(command, capture_output=True, text=True, env=environment, cwd="/")
+    return subprocess.run(command, capture_output=True, text=True, check=False, env=environment, cwd="/")
 
 
 def run(prefix, *command):

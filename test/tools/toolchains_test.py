@@ -23,7 +23,8 @@ def toolchains(tmp_path):
         for name, script in (programs or {}).items():
             (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
             (tmp_path / name).chmod(0o755)
-        result = subprocess.run([TOOL, *arguments], capture_output=True, text=True, env={"PATH": str(tmp_path), "HOME": str(tmp_path)})
+        result = subprocess.run([TOOL, *arguments], capture_output=True, text=True, check=False,
+                                env={"PATH": str(tmp_path), "HOME": str(tmp_path)})
         assert bool(result.returncode) == bool(result.stderr)
         return result.stderr.splitlines()
     return run
