@@ -1,10 +1,9 @@
 add_library(holdfast_main OBJECT
-  client_ports.cc discovery_client.cc inspection.cc limits.cc main.cc member_backup.cc member_settings.cc peer_check.cc peer_server.cc
-  profile_endpoints.cc security_summary.cc proxy_command.cc running_server.cc self_restart.cc start_check.cc tcp_gateway.cc
-  durable_paths.cc loaded_tls.cc settings_check.cc web_console.cc)
+  discovery_client.cc main.cc peer_server.cc process_resources.cc profile_endpoints.cc proxy_command.cc running_server.cc
+  self_restart.cc tcp_gateway.cc web_console.cc)
 # Not `cold`: this object is linked first, so all libraries use its copies of shared inline functions.
 holdfast_use_profile(holdfast_main)
-set(libraries member backup s3 rpc gateway tracing proxy net http grpc peer os config cli doctor console)
+set(libraries member backup s3 rpc gateway tracing proxy net http grpc peer os config settings preflight doctor inspection cli console)
 list(TRANSFORM libraries PREPEND holdfast_)
 target_link_libraries(holdfast_main PUBLIC ${libraries})
 # Sanitizers have their own malloc.

@@ -10,6 +10,7 @@
 #include "client/watcher.h"
 #include "client_grpc/network_transport.h"
 #include "rpc.pb.h"
+#include "settings/member_settings.h"
 
 namespace holdfast::app {
 
@@ -165,6 +166,13 @@ void DiscoveryClient::stop_watching() {
   if (!listening_) return;
   *listening_ = false;
   thread_.post([this] { core_->watcher.emplace(core_->calls, client::CallOptions()); });
+}
+
+DiscoverySession::DiscoverySession(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log)
+    : io_(clock, 1, "discovery"),
+      client_(io_.at(0), {settings::discovery_connection(discovery), discovery.request_timeout}),
+      discovery_(client_, log, discovery.token, discovery.endpoints) {
+  io_.start();
 }
 
 }  // namespace holdfast::app

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "client/options.h"
+#include "config/config.h"
 #include "net/io_thread.h"
 #include "startup/discovery.h"
 
@@ -43,6 +44,18 @@ class DiscoveryClient final : public startup::DiscoveryStore {
   env::Executor* executor_ = nullptr;  // the caller's, from open() on
   std::unique_ptr<Core> core_;         // used on the thread
   std::shared_ptr<bool> listening_;  // false after stop_watching(); used on the executor; shared with the watch's tasks
+};
+
+// Client of the discovery service, with its own thread for the connection.
+class DiscoverySession {
+ public:
+  DiscoverySession(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log);
+  startup::Discovery& discovery() { return discovery_; }
+
+ private:
+  net::IoPool io_;
+  DiscoveryClient client_;
+  startup::V3Discovery discovery_;
 };
 
 }  // namespace holdfast::app

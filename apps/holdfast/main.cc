@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <cerrno>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
@@ -14,12 +13,10 @@
 #include <vector>
 
 #include "absl/strings/numbers.h"
-#include "apps/holdfast/limits.h"
-#include "apps/holdfast/member_settings.h"
+#include "apps/holdfast/process_resources.h"
 #include "apps/holdfast/proxy_command.h"
 #include "apps/holdfast/running_server.h"
 #include "apps/holdfast/self_restart.h"
-#include "apps/holdfast/start_check.h"
 #include "apps/holdfast/tcp_gateway.h"
 #include "backend/lmdb/lmdb_engine.h"
 #include "base/errors.h"
@@ -29,11 +26,16 @@
 #include "config/command_line.h"
 #include "config/library_versions.h"
 #include "env/file_system.h"
+#include "fmt/format.h"
 #include "os/crash_report.h"
 #include "os/default_host.h"
 #include "os/posix_file_system.h"
 #include "os/storage_check.h"
 #include "os/zap_logger.h"
+#include "preflight/start_check.h"
+#include "preflight/start_error.h"
+#include "settings/member_settings.h"
+#include "settings/resource_limits.h"
 
 extern char** environ;
 
@@ -59,7 +61,7 @@ std::vector<std::pair<std::string, std::string>> environment() {
 }
 
 os::LogDestinations log_destinations(const config::ServerConfig& config) {
-  return {config.log_outputs, config.enable_log_rotation, app::rotation_settings(config.resolved.log_rotation)};
+  return {config.log_outputs, config.enable_log_rotation, settings::rotation_settings(config.resolved.log_rotation)};
 }
 
 // Ignores the signals that etcd survives, because Go's runtime catches them. By default they would terminate the
@@ -130,31 +132,11 @@ int leave(const config::Outcome& outcome, bool is_file_unreadable) {
   return report_failure(is_file_unreadable && !blocked ? error : make_permanent(error), outcome.exit_code);
 }
 
-// Adds the reason to a file error: systemd's sandbox, or a data directory that belongs to another user, as after a
-// restore as root.
-absl::Status start_error(const absl::Status& status, const config::ServerConfig& config) {
-  const std::string text(message(status));
-  const auto with_reason = [&](const std::string& reason) {
-    return make_status(status.code(), text + " (" + reason + ")");
-  };
-  if (const auto blocked = os::StorageCheck::of_this_process().explain(text))
-    return make_permanent(with_reason(blocked->text()));
-  if (text.ends_with(std::strerror(ENOTDIR))) return make_permanent(status);
-  if (!absl::IsPermissionDenied(status)) return status;
-  for (const std::string& directory : {config.data_dir, config.wal_dir}) {
-    if (directory.empty()) continue;
-    if (!text.contains(directory) && !text.contains("data directory")) continue;
-    const std::string owner = os::explain_file_owner(directory, geteuid());
-    if (!owner.empty()) return with_reason(owner);
-  }
-  return status;
-}
-
 int serve(const config::Outcome& outcome, const std::function<config::Outcome()>& read_again, const sigset_t& signals) {
   os::SystemClock clock;
   auto opened = os::open_zap_logger(log_destinations(outcome.config), log_options(outcome.config), clock);
   if (!opened.ok()) {
-    const absl::Status error = start_error(opened.status(), outcome.config);
+    const absl::Status error = preflight::start_error(opened.status(), outcome.config);
     std::fprintf(stderr, "holdfast: %s\n", std::string(message(error)).c_str());
     return report_failure(error);
   }
@@ -162,7 +144,7 @@ int serve(const config::Outcome& outcome, const std::function<config::Outcome()>
   log_notices(outcome, log);
   config::warn_if_unoptimized(log);
   // Before the server's threads exist, because they need descriptors.
-  if (const absl::Status status = check_resources(outcome.config); !status.ok()) {
+  if (const absl::Status status = settings::check_resources(outcome.config); !status.ok()) {
     log.fatal("failed to start", {{"error", message(status)}});
     log.flush();
     return report_failure(make_permanent(status));
@@ -185,7 +167,7 @@ int serve(const config::Outcome& outcome, const std::function<config::Outcome()>
     return sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1;
   };
   if (absl::Status status = server.start(interrupted); !status.ok()) {
-    status = start_error(status, outcome.config);
+    status = preflight::start_error(status, outcome.config);
     log.fatal("failed to start", {{"error", message(status)}});  // etcd says "discovery failed"
     log.flush();
     save_coverage();
@@ -260,8 +242,11 @@ int main(int argc, char** argv) {
     return config::read_configuration(arguments, process_environment);
   };
   const config::Outcome outcome = read_configuration();
-  if (only_check && outcome.to_stdout.empty())
-    return app::check_start(outcome, is_running);  // unless it is --help or --version
+  if (only_check && outcome.to_stdout.empty())  // unless it is --help or --version
+    return preflight::check_start(outcome, is_running, [](std::string_view text) {
+      fmt::print("{}", text);
+      std::fflush(stdout);
+    });
   const bool is_check_help = only_check && outcome.to_stdout == config::help_text();
   std::fputs(is_check_help ? config::check_help_text().c_str() : outcome.to_stdout.c_str(), stdout);
   std::fputs(outcome.to_stderr.c_str(), stderr);

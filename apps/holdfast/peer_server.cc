@@ -2,28 +2,28 @@
 
 #include <future>
 
-#include "apps/holdfast/client_ports.h"
 #include "base/errors.h"
 #include "grpc/protocol_choice.h"
 #include "peer/lease_forwarder.h"
 #include "peer/peer_endpoints.h"
+#include "settings/client_ports.h"
 
 namespace holdfast::app {
 
-static peer::TransportSettings with_loader(peer::TransportSettings settings, const LoadedTls& loaded) {
+static peer::TransportSettings with_loader(peer::TransportSettings settings, const settings::LoadedTls& loaded) {
   loaded.attach(settings.tls);
   return settings;
 }
 
 PeerServer::PeerServer(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
-                       const PeerDialling& dialling, const Parts& parts)
+                       const settings::PeerDialling& dialling, const Parts& parts)
     : config_(config),
       member_config_(member),
       tls_(std::move(tls)),
       parts_(parts),
       io_(parts.clock, 1, "peer"),
       transfers_("transfer", parts.clock),
-      settings_(with_loader(transport_settings(config, member, tls_, dialling, parts.log), parts.loaded_tls)),
+      settings_(with_loader(settings::transport_settings(config, member, tls_, dialling, parts.log), parts.loaded_tls)),
       remote_(io_.at(0), settings_),
       transport_({.thread = io_.at(0),
                   .background = transfers_,
@@ -42,13 +42,13 @@ PeerServer::PeerServer(const config::ServerConfig& config, const cluster::Member
 
 absl::Status PeerServer::bind() {
   for (const Url& url : config_.listen_peer_urls) {
-    auto options = peer_listener_settings(config_, url, tls_);
+    auto options = settings::peer_listener_settings(config_, url, tls_);
     if (!options.ok()) return options.status();
     if (auto& secure = options->tls) parts_.loaded_tls.attach(*secure);
     options->on_refusal = parts_.on_refusal;
     options->memory = &parts_.memory;
     options->connections = &parts_.connections;
-    RETURN_IF_ERROR(remove_socket_file(parts_.files, *options));
+    RETURN_IF_ERROR(settings::remove_socket_file(parts_.files, *options));
     ports_.push_back(*options);
     listeners_.push_back(std::make_unique<net::Listener>(io_, *std::move(options), parts_.log));
     RETURN_IF_ERROR(listeners_.back()->bind());
@@ -59,7 +59,7 @@ absl::Status PeerServer::bind() {
 
 void PeerServer::serve_while_waiting(startup::AutoFinder* finder, startup::DataRepair* repair) {
   if (waiting_endpoints_) return waiting_endpoints_->use(finder, repair);
-  waiting_endpoints_.emplace(peer_http_settings(config_), member_config_.auditor).use(finder, repair);
+  waiting_endpoints_.emplace(settings::peer_http_settings(config_), member_config_.auditor).use(finder, repair);
   for (const auto& listener : listeners_) listener->start_early(waiting_endpoints_->choose_protocol());
 }
 
@@ -84,7 +84,8 @@ absl::Status PeerServer::serve(member::Member& member) {
                   .operations = member.operations(),
                   .reader = member.proposer(),
                   .max_cluster_version = member_config_.max_cluster_version});
-  const auto choose = grpc::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
+  const auto choose =
+      grpc::choose_protocol({.http = &endpoints_, .http_options = settings::peer_http_settings(config_)});
   for (size_t i = 0; i < listeners_.size(); ++i) {
     RETURN_IF_ERROR(listeners_[i]->start(choose));
     parts_.log.info(
@@ -102,7 +103,7 @@ void PeerServer::stop() {
   });
   stopped.get_future().wait();
   listeners_.clear();
-  for (const net::ListenerOptions& port : ports_) remove_socket_file(parts_.files, port).IgnoreError();
+  for (const net::ListenerOptions& port : ports_) settings::remove_socket_file(parts_.files, port).IgnoreError();
   io_.stop();
   for (os::ThreadExecutor& helper : tls_helpers_) helper.stop();
   transfers_.stop();

@@ -6,8 +6,6 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "apps/holdfast/loaded_tls.h"
-#include "apps/holdfast/member_settings.h"
 #include "base/log.h"
 #include "config/config.h"
 #include "env/file_system.h"
@@ -20,6 +18,8 @@
 #include "peer/peer_endpoints.h"
 #include "peer/raft_transport.h"
 #include "peer/remote_calls.h"
+#include "settings/loaded_tls.h"
+#include "settings/member_settings.h"
 
 namespace holdfast::app {
 
@@ -37,12 +37,12 @@ class PeerServer {
     // Limits the number of connections that forward lease requests.
     limits::Limit lease_connections;
     size_t tls_helpers = 0;  // threads that encrypt large messages
-    const LoadedTls& loaded_tls;
+    const settings::LoadedTls& loaded_tls;
     net::ListenerOptions::OnRefusal on_refusal;  // may be empty
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
   PeerServer(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
-             const PeerDialling& dialling, const Parts& parts);
+             const settings::PeerDialling& dialling, const Parts& parts);
 
   // Binds the ports and starts the thread. Call it before the member is opened.
   absl::Status bind();

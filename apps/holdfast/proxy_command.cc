@@ -6,10 +6,7 @@
 #include <climits>
 #include <future>
 
-#include "apps/holdfast/client_ports.h"
-#include "apps/holdfast/limits.h"
-#include "apps/holdfast/loaded_tls.h"
-#include "apps/holdfast/member_settings.h"
+#include "apps/holdfast/process_resources.h"
 #include "apps/holdfast/profile_endpoints.h"
 #include "apps/holdfast/tcp_gateway.h"
 #include "base/errors.h"
@@ -28,6 +25,10 @@
 #include "os/system.h"
 #include "os/zap_logger.h"
 #include "proxy/grpc_proxy.h"
+#include "settings/client_ports.h"
+#include "settings/loaded_tls.h"
+#include "settings/member_settings.h"
+#include "settings/resource_limits.h"
 
 namespace holdfast::app {
 
@@ -156,7 +157,7 @@ proxy::GrpcProxy::Options proxy_options(ProxySettings s, const limits::Limits& l
 
   s.server.max_request_bytes = cluster.max_request_bytes;
   if (s.max_streams > 0) s.server.max_concurrent_streams = std::min<uint64_t>(s.max_streams, UINT32_MAX);
-  s.proxy.server = grpc_settings(s.server, limits);
+  s.proxy.server = settings::grpc_settings(s.server, limits);
   s.proxy.memory_bytes = os::available_memory();
   char host[HOST_NAME_MAX + 1] = {};
   if (gethostname(host, HOST_NAME_MAX) == 0) s.proxy.name = host;
@@ -184,17 +185,17 @@ config::ServerConfig listener_config(const ProxySettings& s) {
 }
 
 // Returns the port for clients, and then that for metrics.
-std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, Logger& log) {
+std::vector<settings::Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, Logger& log) {
   const config::ServerConfig config = listener_config(s);
   os::PosixFileSystem files;
-  const config::TlsFiles tls = required(self_signed_files(
+  const config::TlsFiles tls = required(settings::self_signed_files(
       files, log, config.client_tls, tls::SelfSignedUse::server, s.data_dir + "/fixtures/proxy",
       config.listen_client_urls, clock.unix_nanoseconds() / 1'000'000'000, config.self_signed_cert_validity_years));
-  std::vector<Port> ports = required(client_ports(config, tls, log));
-  for (Port& port : required(metrics_ports(config, tls))) ports.push_back(std::move(port));
-  for (Port& port : ports) {
+  std::vector<settings::Port> ports = required(settings::client_ports(config, tls, log));
+  for (settings::Port& port : required(settings::metrics_ports(config, tls))) ports.push_back(std::move(port));
+  for (settings::Port& port : ports) {
     resolve_listen_address(port.options.address);
-    require_ok(remove_socket_file(files, port.options));
+    require_ok(settings::remove_socket_file(files, port.options));
   }
   return ports;
 }
@@ -202,7 +203,8 @@ std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, L
 // Owns the proxy, its thread and its ports. The destructor stops them.
 class RunningProxy final : http::HttpHandler {
  public:
-  RunningProxy(const limits::Limits& limits, const LoadedTls& loaded_tls, const env::Clock& clock, Logger& log)
+  RunningProxy(const limits::Limits& limits, const settings::LoadedTls& loaded_tls, const env::Clock& clock,
+               Logger& log)
       : log_(log),
         loaded_tls_(loaded_tls),
         limits_(limits::with_metrics(limits, metrics_, limits::Rows::of_proxy)),
@@ -229,8 +231,8 @@ class RunningProxy final : http::HttpHandler {
   const limits::Limits& counted_limits() const { return limits_; }
   void enable_profiles() { profiles_.emplace(io_.at(0).clock()); }
 
-  void bind(std::vector<Port> ports) {
-    for (Port& port : ports) {
+  void bind(std::vector<settings::Port> ports) {
+    for (settings::Port& port : ports) {
       port.options.memory = &memory_;
       if (port.options.tls) loaded_tls_.attach(*port.options.tls);
       require_ok(listeners_.emplace_back(std::make_unique<net::Listener>(io_, port.options, log_))->bind());
@@ -286,7 +288,7 @@ class RunningProxy final : http::HttpHandler {
   }
 
   Logger& log_;
-  const LoadedTls& loaded_tls_;
+  const settings::LoadedTls& loaded_tls_;
   os::PrometheusMetrics metrics_;
   const limits::Limits limits_;
   limits::MemoryBudget memory_{{limits_.connection_memory, limits_.client_memory}, metrics_, "client"};
@@ -303,8 +305,8 @@ void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
   const os::SystemClock clock;
   const auto log = required(os::open_zap_logger({.outputs = {"stderr"}},
                                                 {.level = settings.debug ? LogLevel::debug : LogLevel::info}, clock));
-  LoadedTls loaded_tls(listener_config(settings), *log);
-  RunningProxy proxy(effective_limits(settings.server), loaded_tls, clock, *log);
+  settings::LoadedTls loaded_tls(listener_config(settings), *log);
+  RunningProxy proxy(settings::effective_limits(settings.server), loaded_tls, clock, *log);
   proxy::GrpcProxy::Options options = proxy_options(settings, proxy.counted_limits(), *log);
   if (options.cluster.tls) {
     tls::CredentialFiles files = client::credential_files(options.cluster);

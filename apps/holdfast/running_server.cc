@@ -7,14 +7,9 @@
 #include <deque>
 #include <future>
 
-#include "apps/holdfast/client_ports.h"
-#include "apps/holdfast/inspection.h"
-#include "apps/holdfast/limits.h"
-#include "apps/holdfast/member_backup.h"
-#include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_server.h"
+#include "apps/holdfast/process_resources.h"
 #include "apps/holdfast/profile_endpoints.h"
-#include "apps/holdfast/security_summary.h"
 #include "apps/holdfast/self_restart.h"
 #include "apps/holdfast/web_console.h"
 #include "backend/lmdb/lmdb_engine.h"
@@ -29,6 +24,7 @@
 #include "gateway/health_endpoints.h"
 #include "gateway/http_endpoints.h"
 #include "grpc/protocol_choice.h"
+#include "inspection/inspection.h"
 #include "member/member.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
@@ -41,27 +37,25 @@
 #include "os/resources.h"
 #include "os/system.h"
 #include "os/zap_logger.h"
+#include "preflight/security_summary.h"
 #include "rpc/grpc_services.h"
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
+#include "settings/client_ports.h"
+#include "settings/member_backup.h"
+#include "settings/member_settings.h"
+#include "settings/resource_limits.h"
 #include "tracing/call_tracer.h"
 
 namespace holdfast::app {
 
 namespace {
 
-// By default half of the CPUs serve clients. The member's own threads need the others.
-size_t io_threads(const config::ServerConfig& config, size_t cpus) {
-  constexpr uint64_t kMemoryPerThread = 128 << 20;  // each has caches of its own, and a reader thread
-  if (config.io_threads != 0) return config.io_threads;
-  return std::clamp<size_t>(std::min<uint64_t>(cpus / 2, os::available_memory() / kMemoryPerThread), 1,
-                            kDefaultIoThreadsMax);
-}
-
 // Runs bcrypt while auth is on.
-UsersAndRoles users_and_roles(const server::Authenticator& users) {
-  if (!users.enabled()) return UsersAndRoles::off;
-  return users.has_administrator_without_password() ? UsersAndRoles::administrator_without_password : UsersAndRoles::on;
+preflight::UsersAndRoles users_and_roles(const server::Authenticator& users) {
+  if (!users.enabled()) return preflight::UsersAndRoles::off;
+  return users.has_administrator_without_password() ? preflight::UsersAndRoles::administrator_without_password
+                                                    : preflight::UsersAndRoles::on;
 }
 
 // Blocks until a callback on another thread has run.
@@ -119,7 +113,7 @@ struct SpanOutput {
 struct RunningServer::Parts {
   Parts(const config::ServerConfig& config, const env::Clock& clock, Logger& log)
       : loaded_tls(config, log),
-        limits(limits::with_metrics(effective_limits(config), metrics)),
+        limits(limits::with_metrics(settings::effective_limits(config), metrics)),
         raft("raft", clock),
         wal("wal", clock),
         apply("apply", clock),
@@ -127,7 +121,7 @@ struct RunningServer::Parts {
         bulk("bulk", clock),
         timers("timers", clock),
         inspector("inspector", clock),
-        io(clock, io_threads(config, cpus)) {
+        io(clock, settings::io_threads(config, cpus, os::available_memory())) {
     metrics.limit_series(limits.metric_series);
     // One reader thread never takes the longest reads (LongReads).
     constexpr size_t kReadersMin = 2;
@@ -148,7 +142,7 @@ struct RunningServer::Parts {
     if (port.tls) loaded_tls.attach(*port.tls);
   }
 
-  const LoadedTls loaded_tls;
+  const settings::LoadedTls loaded_tls;
   std::atomic<bool> is_ready = false;
   net::ListenerOptions::OnRefusal audit_handshake;  // empty without --audit-log
   const size_t cpus = os::available_cpus();
@@ -161,8 +155,9 @@ struct RunningServer::Parts {
   // A separate budget, so that clients can't exhaust it.
   limits::MemoryBudget peer_memory{{limits.connection_memory, limits.peer_memory}, metrics, "peer"};
   limits::ClientQuota client_connections{limits.client_connections};
-  limits::ClientQuota peer_connections{
-      {kPeerConnectionsReserved, limits.peer_connections.actions}, &client_connections, limits.peer_connections.value};
+  limits::ClientQuota peer_connections{{settings::kPeerConnectionsReserved, limits.peer_connections.actions},
+                                       &client_connections,
+                                       limits.peer_connections.value};
 
   os::ThreadExecutor raft;
   os::ThreadExecutor wal;
@@ -178,15 +173,15 @@ struct RunningServer::Parts {
 
   cluster::MemberConfig settings;
   net::SystemNameResolver names;
-  PeerDialling dialling;  // tls_name is set by DNS discovery
+  settings::PeerDialling dialling;  // tls_name is set by DNS discovery
   std::unique_ptr<DiscoverySession> meeting;
   std::unique_ptr<PeerServer> peers;
   std::atomic<bool> removed{false};
   config::TlsFiles client_tls;  // given by flags or self-signed
-  std::vector<Port> client_ports;
+  std::vector<settings::Port> client_ports;
   gateway::StartupProbes probes;
 
-  std::unique_ptr<MemberBackup> backup;  // null without --backup-url and --restore-source
+  std::unique_ptr<settings::MemberBackup> backup;  // null without --backup-url and --restore-source
   std::unique_ptr<member::Boot> boot;
   member::Member* member = nullptr;            // owned by `boot`
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
@@ -197,8 +192,8 @@ struct RunningServer::Parts {
   // Both are null without --enable-distributed-tracing.
   std::unique_ptr<SpanOutput> spans;
   std::unique_ptr<tracing::CallTracer> tracer;
-  std::unique_ptr<SettingsWatch> settings_watch;
-  std::unique_ptr<Inspection> inspection;
+  std::unique_ptr<preflight::SettingsWatch> settings_watch;
+  std::unique_ptr<inspection::Inspection> inspection;
   std::unique_ptr<doctor::FindingMonitor> findings;
   std::unique_ptr<monitor::ClusterHistory> history;
   std::unique_ptr<rpc::MonitorService> monitor;
@@ -234,8 +229,8 @@ RunningServer::~RunningServer() = default;
 
 absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   os::add_process_metrics(parts_->metrics);
-  if (config_.memory_mlock) RETURN_IF_ERROR(lock_memory());
-  report_quota(log_, config_.quota_backend_bytes);
+  if (config_.memory_mlock) RETURN_IF_ERROR(settings::lock_memory());
+  settings::report_quota(log_, config_.quota_backend_bytes);
   parts_->timers.post([&w = *parts_, this] {
     watch_descriptors(w.timers, log_);
     return_freed_memory(w.timers, w.client_memory, w.peer_memory);
@@ -257,7 +252,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   // The probes on these ports report "starting" until a restored member has a second voter.
   if (!parts_->boot->is_restored_alone()) RETURN_IF_ERROR(open_metrics_ports());
   open_services();
-  export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
+  settings::export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
   RETURN_IF_ERROR(parts_->peers->serve(*parts_->member));
   parts_->boot->start({.ready = [this] { on_ready(); }, .removed = [this] { on_removed(); }});
   return absl::OkStatus();
@@ -268,7 +263,7 @@ constexpr auto kQueryInterval = std::chrono::milliseconds(100);
 
 absl::Status RunningServer::find_names(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
-  auto settings = validate_settings(config_, w.files, clock_, log_);
+  auto settings = preflight::validate_settings(config_, w.files, clock_, log_);
   if (!settings.ok()) return settings.status();
   w.settings = *std::move(settings);
   w.settings.limits = w.limits;
@@ -277,16 +272,18 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
     return std::max(os::read_heap_usage().fragmented_bytes, usual) - usual;
   };
   w.settings.client_memory = &w.client_memory;
-  w.settings_watch = std::make_unique<SettingsWatch>(config_, w.settings, read_again_, w.loaded_tls, w.files, clock_);
-  RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
+  w.settings_watch =
+      std::make_unique<preflight::SettingsWatch>(config_, w.settings, read_again_, w.loaded_tls, w.files, clock_);
+  RETURN_IF_ERROR(settings::read_test_thresholds(log_, w.settings));
   if (config_.discovery.srv_domain.empty()) return absl::OkStatus();
   // The SRV records stand in for --initial-cluster, which only a new member needs.
   if (const absl::StatusOr<bool> has_wal = wal::exists(w.files, w.settings.wal_path()); !has_wal.ok() || *has_wal)
     return has_wal.status();
   os::set_systemd_status("looking up the members in DNS");
   // The task owns its result, because it may outlive this call.
-  std::packaged_task<absl::Status()> find(
-      [&w, this] { return find_initial_cluster_by_dns(config_, w.names, log_, w.settings, w.dialling.tls_name); });
+  std::packaged_task<absl::Status()> find([&w, this] {
+    return settings::find_initial_cluster_by_dns(config_, w.names, log_, w.settings, w.dialling.tls_name);
+  });
   std::future<absl::Status> found = find.get_future();
   w.bulk.post(std::move(find));
   while (found.wait_for(kQueryInterval) != std::future_status::ready)
@@ -297,9 +294,9 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
 
 absl::Status RunningServer::open_peer_server() {
   Parts& w = *parts_;
-  auto tls = self_signed_files(w.files, log_, config_.peer_tls, tls::SelfSignedUse::peers,
-                               config_.data_dir + "/fixtures/peer", config_.listen_peer_urls,
-                               clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
+  auto tls = settings::self_signed_files(
+      w.files, log_, config_.peer_tls, tls::SelfSignedUse::peers, config_.data_dir + "/fixtures/peer",
+      config_.listen_peer_urls, clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
   if (!tls.ok()) return tls.status();
   w.dialling.local_address = config::find_local_address(config_, log_);
   w.peers = std::make_unique<PeerServer>(config_, w.settings, *std::move(tls), w.dialling,
@@ -356,7 +353,7 @@ void RunningServer::create_boot() {
                             .member_executors = std::move(executors),
                             .network = {w.peers->peers(), &w.peers->remote(), &w.peers->leader_lessor()},
                             .names = w.names,
-                            .database = database_options(config_),
+                            .database = settings::database_options(config_),
                             .backup = w.backup ? w.backup->parts() : std::nullopt,
                             .restore = w.backup ? w.backup->restore_source() : std::nullopt,
                             .on_transition = [this](auto from, auto to) { on_transition(from, to); },
@@ -418,7 +415,8 @@ void RunningServer::on_transition(member::Boot::State from, member::Boot::State 
 absl::Status RunningServer::open_backup() {
   if (config_.restore_url().empty()) return absl::OkStatus();
   Parts& w = *parts_;
-  auto opened = MemberBackup::open(config_, {clock_, w.random, w.secrets, w.files, process_, w.metrics, log_});
+  auto opened =
+      settings::MemberBackup::open(config_, {clock_, w.random, w.secrets, w.files, process_, w.metrics, log_});
   RETURN_IF_ERROR(opened.status());
   w.backup = *std::move(opened);
   return absl::OkStatus();
@@ -428,9 +426,9 @@ absl::Status RunningServer::open_backup() {
 absl::Status RunningServer::find_certificates() {
   std::vector<Url> urls = config_.listen_client_urls;
   urls.insert(urls.end(), config_.listen_client_http_urls.begin(), config_.listen_client_http_urls.end());
-  auto files = self_signed_files(parts_->files, log_, config_.client_tls, tls::SelfSignedUse::server,
-                                 config_.data_dir + "/fixtures/client", urls, clock_.unix_nanoseconds() / 1'000'000'000,
-                                 config_.self_signed_cert_validity_years);
+  auto files = settings::self_signed_files(
+      parts_->files, log_, config_.client_tls, tls::SelfSignedUse::server, config_.data_dir + "/fixtures/client", urls,
+      clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
   if (!files.ok()) return files.status();
   parts_->client_tls = *std::move(files);
   return absl::OkStatus();
@@ -442,13 +440,13 @@ absl::Status RunningServer::bind_client_ports() {
   Parts& w = *parts_;
   log_.info("configuring client listeners", {{"listen-client-urls", url_texts(config_.listen_client_urls)}});
   RETURN_IF_ERROR(find_certificates());
-  auto ports = client_ports(config_, w.client_tls, log_);
+  auto ports = settings::client_ports(config_, w.client_tls, log_);
   if (!ports.ok()) return ports.status();
   w.client_ports = *std::move(ports);
-  for (Port& port : w.client_ports) {
+  for (settings::Port& port : w.client_ports) {
     w.share_resources(port.options);
     port.options.waits_at_limit = true;
-    RETURN_IF_ERROR(remove_socket_file(w.files, port.options));
+    RETURN_IF_ERROR(settings::remove_socket_file(w.files, port.options));
     w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_));
     RETURN_IF_ERROR(w.listeners.back()->bind());
     w.listeners.back()->start_early(w.probes.choose_protocol());
@@ -459,7 +457,7 @@ absl::Status RunningServer::bind_client_ports() {
 static absl::StatusOr<rpc::AuditFile::Write> open_audit_file(const std::string& path,
                                                              const config::ServerConfig& config,
                                                              const env::Clock& clock, Logger& log) {
-  auto opened = os::LogFile::open(path, rotation_settings(config.resolved.audit_log_rotation), clock);
+  auto opened = os::LogFile::open(path, settings::rotation_settings(config.resolved.audit_log_rotation), clock);
   if (!opened.ok()) return opened.status();
   if (struct stat info{};
       ::stat(path.c_str(), &info) == 0 && S_ISREG(info.st_mode) && (info.st_mode & (S_IRGRP | S_IROTH)))
@@ -522,14 +520,16 @@ absl::Status RunningServer::open_metrics_ports() {
     options.health.waits_for_auth = [&w] { return !w.is_ready && !w.member->authenticator().enabled(); };
   options.health.is_index_full = [&w] { return w.member->prefix_quotas().index_room().is_full(); };
   w.metrics_http = std::make_unique<gateway::HttpEndpoints>(
-      gateway::HttpEndpoints::Parts{
-          .v3 = w.member->v3(),
-          .metrics = w.metrics,
-          .log = log_,
-          .metrics_text =
-              [this](bool is_proxied) { return metrics_page(is_proxied ? MetricsPort::proxy : MetricsPort::separate); },
-          .debug_vars = {},
-          .gateway = nullptr},
+      gateway::HttpEndpoints::Parts{.v3 = w.member->v3(),
+                                    .metrics = w.metrics,
+                                    .log = log_,
+                                    .metrics_text =
+                                        [this](bool is_proxied) {
+                                          return metrics_page(is_proxied ? settings::MetricsPort::proxy
+                                                                         : settings::MetricsPort::separate);
+                                        },
+                                    .debug_vars = {},
+                                    .gateway = nullptr},
       std::move(options));
   for (const auto& listener : w.metrics_listeners)
     RETURN_IF_ERROR(listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})));
@@ -538,9 +538,9 @@ absl::Status RunningServer::open_metrics_ports() {
 
 absl::Status RunningServer::bind_metrics_ports() {
   Parts& w = *parts_;
-  auto ports = metrics_ports(config_, w.client_tls);
+  auto ports = settings::metrics_ports(config_, w.client_tls);
   if (!ports.ok()) return ports.status();
-  for (Port& port : *ports) {
+  for (settings::Port& port : *ports) {
     w.share_resources(port.options);
     w.metrics_listeners.push_back(std::make_unique<net::Listener>(w.io, std::move(port.options), log_));
     RETURN_IF_ERROR(w.metrics_listeners.back()->bind());
@@ -578,7 +578,7 @@ void RunningServer::open_services() {
                                                                          .exporter = w.spans->exporter,
                                                                          .random = w.random},
                                               config_.distributed_tracing_sampling_rate);
-  grpc::GrpcOptions grpc_options = grpc_settings(config_, w.limits);
+  grpc::GrpcOptions grpc_options = settings::grpc_settings(config_, w.limits);
   grpc_options.read_ahead_bytes = [&w] {
     const bool has_shares = !w.member->prefix_quotas().rules()->all().empty();
     return has_shares || w.client_memory.plentiful()
@@ -610,16 +610,19 @@ void RunningServer::open_services() {
   if (config_.enable_grpc_gateway)
     w.gateway = std::make_unique<gateway::Gateway>(
         *w.grpc, log_,
-        gateway::Gateway::Options{.max_json_bytes = json_bytes_max(config_), .readers = &w.member->readers()});
+        gateway::Gateway::Options{.max_json_bytes = settings::json_bytes_max(config_),
+                                  .readers = &w.member->readers()});
   w.http = std::make_unique<gateway::HttpEndpoints>(
-      gateway::HttpEndpoints::Parts{
-          .v3 = w.member->v3(),
-          .metrics = w.metrics,
-          .log = log_,
-          .metrics_text =
-              [this](bool is_proxied) { return metrics_page(is_proxied ? MetricsPort::proxy : MetricsPort::client); },
-          .debug_vars = {},
-          .gateway = w.gateway.get()},
+      gateway::HttpEndpoints::Parts{.v3 = w.member->v3(),
+                                    .metrics = w.metrics,
+                                    .log = log_,
+                                    .metrics_text =
+                                        [this](bool is_proxied) {
+                                          return metrics_page(is_proxied ? settings::MetricsPort::proxy
+                                                                         : settings::MetricsPort::client);
+                                        },
+                                    .debug_vars = {},
+                                    .gateway = w.gateway.get()},
       std::move(http));
 }
 
@@ -628,18 +631,19 @@ void RunningServer::open_findings() {
   const auto describe_backup = [&w](holdfastpb::InspectResponse& response) {
     if (w.boot->uploader() != nullptr) w.backup->describe(*w.boot->uploader(), *response.mutable_backup());
   };
-  w.inspection = std::make_unique<Inspection>(Inspection::Parts{.config = config_,
-                                                                .settings = w.settings,
-                                                                .settings_watch = *w.settings_watch,
-                                                                .member = *w.member,
-                                                                .metrics = w.metrics,
-                                                                .log = log_,
-                                                                .files = w.files,
-                                                                .clock = clock_,
-                                                                .describe_backup = describe_backup,
-                                                                .loaded_tls = w.loaded_tls,
-                                                                .users = w.member->authenticator(),
-                                                                .audit = w.audit.get()});
+  w.inspection =
+      std::make_unique<inspection::Inspection>(inspection::Inspection::Parts{.config = config_,
+                                                                             .settings = w.settings,
+                                                                             .settings_watch = *w.settings_watch,
+                                                                             .member = *w.member,
+                                                                             .metrics = w.metrics,
+                                                                             .log = log_,
+                                                                             .files = w.files,
+                                                                             .clock = clock_,
+                                                                             .describe_backup = describe_backup,
+                                                                             .loaded_tls = w.loaded_tls,
+                                                                             .users = w.member->authenticator(),
+                                                                             .audit = w.audit.get()});
   w.member->publish_health({.settings = w.settings_watch->shared_settings()});
   w.findings = std::make_unique<doctor::FindingMonitor>(doctor::FindingMonitor::Parts{
       .executor = w.timers,
@@ -660,7 +664,8 @@ void RunningServer::open_monitor() {
     for (const cluster::Finding& each : w.findings->check_locally(report))
       rpc::encode_finding(each, *response.add_findings());
     w.inspection->add_details(response);
-    response.set_protection(describe_security(config_, users_and_roles(w.member->authenticator()), w.loaded_tls).text);
+    response.set_protection(
+        preflight::describe_security(config_, users_and_roles(w.member->authenticator()), w.loaded_tls).text);
   };
   const auto durations = [&w](const std::string& name, const env::Labels& labels) {
     const auto [seconds, count] = w.metrics.total_of(name, labels);
@@ -689,43 +694,39 @@ void RunningServer::open_monitor() {
     const size_t at = text.find("\n" + series + " ");
     return static_cast<uint64_t>(at == std::string::npos ? 0 : std::strtod(&text[at + 1 + series.size()], nullptr));
   };
-  w.monitor = std::make_unique<rpc::MonitorService>(
-      rpc::MonitorService::Parts{.rpc = w.services->rpc(),
-                                 .member = w.member->info(),
-                                 .lessor = w.member->lessor(),
-                                 .permissions = w.member->permissions(),
-                                 .watch = *w.watch,
-                                 .traffic = *w.traffic,
-                                 .first_thread = w.io.at(0),
-                                 .remote = w.peers->remote(),
-                                 .log = log_,
-                                 .inspect = inspect,
-                                 .inspector = w.inspector,
-                                 .reader = w.member->proposer(),
-                                 .operations = w.member->operations(),
-                                 .status = [&w] { return w.member->status(); },
-                                 .time_keeper = w.member->time_keeper(),
-                                 .backup = [&w](auto action) { return run_backup_action(w.boot->uploader(), action); },
-                                 .readers = w.member->readers(),
-                                 .quotas = w.member->prefix_quotas(),
-                                 .history = *w.history,
-                                 .console_metrics = console_metrics,
-                                 .scrubber = [&w] { return w.member->scrubber(); },
-                                 .read_metric = read_metric,
-                                 .findings = [&w] { return w.findings->findings(); },
-                                 .auditor = w.audit.get()});
+  w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
+      .rpc = w.services->rpc(),
+      .member = w.member->info(),
+      .lessor = w.member->lessor(),
+      .permissions = w.member->permissions(),
+      .watch = *w.watch,
+      .traffic = *w.traffic,
+      .first_thread = w.io.at(0),
+      .remote = w.peers->remote(),
+      .log = log_,
+      .inspect = inspect,
+      .inspector = w.inspector,
+      .reader = w.member->proposer(),
+      .operations = w.member->operations(),
+      .status = [&w] { return w.member->status(); },
+      .time_keeper = w.member->time_keeper(),
+      .backup = [&w](auto action) { return settings::run_backup_action(w.boot->uploader(), action); },
+      .readers = w.member->readers(),
+      .quotas = w.member->prefix_quotas(),
+      .history = *w.history,
+      .console_metrics = console_metrics,
+      .scrubber = [&w] { return w.member->scrubber(); },
+      .read_metric = read_metric,
+      .findings = [&w] { return w.findings->findings(); },
+      .auditor = w.audit.get()});
   w.monitor->register_on(*w.grpc);
 }
 
-// /metrics is unauthenticated, so by default it names prefixes only on a port where anyone can read all keys anyway.
-std::string RunningServer::metrics_page(MetricsPort port) {
+std::string RunningServer::metrics_page(settings::MetricsPort port) {
   Parts& w = *parts_;
-  const bool keys_are_public = port == MetricsPort::client && !w.member->authenticator().enabled() &&
-                               (config_.enable_grpc_gateway || config_.listen_client_http_urls.empty());
   if (w.boot->uploader() != nullptr) w.boot->uploader()->state();  // sets the age
   os::PrometheusMetrics traffic;
-  const bool names_prefixes = (config_.traffic_metrics == "always" && port != MetricsPort::proxy) ||
-                              (config_.traffic_metrics == "auto" && keys_are_public);
+  const bool names_prefixes = settings::metrics_name_prefixes(config_, port, w.member->authenticator().enabled());
   if (names_prefixes) rpc::export_traffic(w.traffic->report(), traffic);
   w.member->prefix_quotas().export_to(traffic, names_prefixes);
   w.findings->export_to(traffic);
@@ -746,14 +747,14 @@ void RunningServer::on_ready() {
   w.is_ready = true;
   w.services->start();
   for (size_t i = 0; i < w.client_ports.size(); ++i) {
-    const Port& port = w.client_ports[i];
+    const settings::Port& port = w.client_ports[i];
     const grpc::Protocols protocols{
         .grpc = port.grpc ? w.grpc.get() : nullptr,
         .http = port.http ? &w.consoles.emplace_back(config_, port.options, *w.http) : nullptr,
         .http_options = port.http_options};
     if (absl::Status s = w.listeners[i]->start(grpc::choose_protocol(protocols)); !s.ok()) process_.die(message(s));
   }
-  for (const Port& port : w.client_ports) {
+  for (const settings::Port& port : w.client_ports) {
     const std::string_view traffic = port.grpc ? port.http ? "grpc+http" : "grpc" : "http";
     if (port.secure) log_.info("serving client traffic securely", {{"traffic", traffic}, {"address", port.address}});
     if (port.insecure)
@@ -763,8 +764,8 @@ void RunningServer::on_ready() {
   log_console_address(config_, w.client_ports, log_);
   log_.info("ready to serve client requests");
   w.inspector.post([&w, this] {
-    const SecuritySummary protection =
-        describe_security(config_, users_and_roles(w.member->authenticator()), w.loaded_tls);
+    const preflight::SecuritySummary protection =
+        preflight::describe_security(config_, users_and_roles(w.member->authenticator()), w.loaded_tls);
     log_.write(protection.is_exposed ? LogLevel::warn : LogLevel::info, protection.text, {}, __FILE__, __LINE__);
   });
   os::set_systemd_status("started");
@@ -815,7 +816,7 @@ void RunningServer::stop() {
     log_.warn("data-dir used by this member must be removed");
   }
   for (Latch& latch : closed) latch.wait();
-  for (const Port& port : w.client_ports) remove_socket_file(w.files, port.options).IgnoreError();
+  for (const settings::Port& port : w.client_ports) settings::remove_socket_file(w.files, port.options).IgnoreError();
   for (const auto& reader : w.readers) reader->stop();  // before the store, which they read
   for (const auto& worker : w.passwords) worker->stop();
   w.inspector.stop();

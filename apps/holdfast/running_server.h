@@ -18,6 +18,7 @@
 #include "os/system.h"
 #include "os/thread_executor.h"
 #include "os/zap_logger.h"
+#include "settings/client_ports.h"
 
 namespace holdfast::app {
 
@@ -56,8 +57,7 @@ class RunningServer {
   void open_services();
   void open_findings();
   void open_monitor();
-  enum class MetricsPort : uint8_t { client, separate, proxy };
-  std::string metrics_page(MetricsPort port);
+  std::string metrics_page(settings::MetricsPort port);
   void on_ready();
 
   const config::ServerConfig& config_;

@@ -34,8 +34,8 @@ void WebConsole::handle(http::HttpExchangeRef exchange) {
   serve_console_file(path, reply);
 }
 
-void log_console_address(const config::ServerConfig& config, const std::vector<Port>& ports, Logger& log) {
-  for (const Port& port : ports) {
+void log_console_address(const config::ServerConfig& config, const std::vector<settings::Port>& ports, Logger& log) {
+  for (const settings::Port& port : ports) {
     const bool is_enabled = config.explicitly_set.contains("enable-console") ? config.enable_console
                                                                              : is_loopback_host(port.options.address);
     const bool needs_certificate =

@@ -6,10 +6,10 @@
 #include <memory>
 #include <string_view>
 
-#include "apps/holdfast/client_ports.h"
 #include "config/config.h"
 #include "http/http.h"
 #include "net/listener.h"
+#include "settings/client_ports.h"
 
 namespace holdfast::app {
 
@@ -20,7 +20,7 @@ inline constexpr const char* kConsoleMetrics[] = {
     "holdfast_backup_restorable"};
 
 // Logs the console's URL.
-void log_console_address(const config::ServerConfig& config, const std::vector<Port>& ports, Logger& log);
+void log_console_address(const config::ServerConfig& config, const std::vector<settings::Port>& ports, Logger& log);
 
 class WebConsole : public http::HttpHandler {
  public:

@@ -317,7 +317,7 @@ void Machine::start() {
   ++starts_;
   started_at_ = world_.scheduler.now();
   metrics_.clear();
-  if (config_.read_members_file)  // as apps/holdfast/member_settings.cc does
+  if (config_.read_members_file)  // as settings/member_settings.cc does
     config_.initial_cluster = cluster::parse_members_file(members_file).value_or(membership::InitialCluster());
   died_joining_ = is_joining_ = false;
   started_ = stopping_ = told_ = lacks_entries_ = power_is_cut_ = false;

@@ -49,7 +49,7 @@ class Diagnoses(MonitorCase):
                         "--key-space=10", "--value-size=1"], capture_output=True, timeout=TIMEOUT)
 
     def test_each_finding_has_a_case(self):
-        source = "".join(path.read_text() for path in (*(HERE / "../../src/operations/doctor").glob("*.cc"), HERE / "../../apps/holdfast/settings_check.cc"))
+        source = "".join(path.read_text() for path in (*(HERE / "../../src/operations/doctor").glob("*.cc"), HERE / "../../src/operations/preflight/settings_check.cc"))
         names = re.findall(r'(?:Severity::\w+|severity),\s+"([a-z-]+)"', source)
         self.assertGreater(len(names), 20)
         cases = pathlib.Path(__file__).read_text() + "".join((HERE / f"{name}_test.py").read_text() for name in ("corruption", "disk_faults", "mixed"))

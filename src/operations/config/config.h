@@ -3,7 +3,7 @@
 // flag_table.h returns the defaults. Durations are in nanoseconds (env::Duration) and sizes in bytes, unless a name
 // says otherwise. The flag's help explains what zero or empty means.
 //
-// The libraries don't use this struct: apps/holdfast/member_settings.h converts it into their own options.
+// The lower layers don't use this struct: settings/member_settings.h converts it into their own options.
 //
 // find_local_address() chooses the source address of a member's connections to its peers.
 #pragma once

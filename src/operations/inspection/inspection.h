@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "apps/holdfast/settings_check.h"
 #include "config/config.h"
 #include "doctor/report.h"
 #include "env/clock.h"
@@ -18,28 +17,24 @@
 #include "member/member.h"
 #include "os/prometheus_metrics.h"
 #include "os/zap_logger.h"
+#include "preflight/settings_check.h"
 #include "rpc/audit_log.h"
 
-namespace holdfast::app {
-
-// Appends to a temporary file and fsyncs it, as the WAL does: `count` times, or until `limit` has passed. Returns the
-// times in ascending order, at least one. `path` must not exist.
-absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files, const env::Clock& clock,
-                                                         const std::string& path, size_t count, env::Duration limit);
+namespace holdfast::inspection {
 
 class Inspection {
  public:
   struct Parts {
     const config::ServerConfig& config;
     const cluster::MemberConfig& settings;
-    SettingsWatch& settings_watch;
+    preflight::SettingsWatch& settings_watch;
     const member::Member& member;
     os::PrometheusMetrics& metrics;
     os::ZapLogger& log;
     env::FileSystem& files;
     const env::Clock& clock;
     std::function<void(holdfastpb::InspectResponse&)> describe_backup;
-    const LoadedTls& loaded_tls;
+    const settings::LoadedTls& loaded_tls;
     const server::Authenticator& users;
     rpc::AuditLog* audit;  // null without --audit-log
   };
@@ -69,4 +64,4 @@ class Inspection {
   absl::StatusOr<std::vector<env::Duration>> syncs_;
 };
 
-}  // namespace holdfast::app
+}  // namespace holdfast::inspection

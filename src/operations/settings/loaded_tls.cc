@@ -1,4 +1,4 @@
-#include "apps/holdfast/loaded_tls.h"
+#include "settings/loaded_tls.h"
 
 #include <openssl/x509.h>
 
@@ -6,12 +6,12 @@
 #include <set>
 #include <utility>
 
-#include "apps/holdfast/client_ports.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "settings/client_ports.h"
 #include "tls/parsed_certificate.h"
 
-namespace holdfast::app {
+namespace holdfast::settings {
 
 namespace {
 
@@ -122,4 +122,4 @@ void LoadedTls::export_to(env::Metrics& metrics) const {
         .set(static_cast<double>(validity.not_after));
 }
 
-}  // namespace holdfast::app
+}  // namespace holdfast::settings

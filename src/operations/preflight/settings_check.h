@@ -11,19 +11,19 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "apps/holdfast/loaded_tls.h"
 #include "cluster/finding.h"
 #include "cluster/member_config.h"
 #include "config/command_line.h"
 #include "membership/cluster.h"
 #include "net/listener.h"
+#include "settings/loaded_tls.h"
 #include "tls/credentials.h"
 
 namespace holdfastpb {
 class InspectResponse;
 }
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 // Reads the keys and the prefix rules, and checks the mounts. For the certificates, see plan_listeners(). Blocks.
 absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConfig& config, env::FileSystem& files,
@@ -54,8 +54,8 @@ class SettingsWatch {
  public:
   // `read_again` reads the configuration as a restart would. `member` is what validate_settings() has just returned.
   SettingsWatch(const config::ServerConfig& config, const cluster::MemberConfig& member,
-                std::function<config::Outcome()> read_again, const LoadedTls& loaded_tls, env::FileSystem& files,
-                const env::Clock& clock);
+                std::function<config::Outcome()> read_again, const settings::LoadedTls& loaded_tls,
+                env::FileSystem& files, const env::Clock& clock);
 
   // Looks for changed files, and returns the findings about them, about mounts and about ignored settings. Blocks.
   std::vector<cluster::Finding> check(size_t member_count);
@@ -70,11 +70,11 @@ class SettingsWatch {
 
   const config::ServerConfig& config_;
   const std::function<config::Outcome()> read_again_;
-  const LoadedTls& loaded_tls_;
+  const settings::LoadedTls& loaded_tls_;
   env::FileSystem& files_;
   const env::Clock& clock_;
   std::map<std::string, std::string> shared_;
-  LoadedTls::State tls_;                    // at the last check()
+  settings::LoadedTls::State tls_;          // at the last check()
   std::set<std::string> issued_by_own_ca_;  // the flags of certificates for which that was true at any check()
   std::vector<std::string> paths_;
   std::vector<tls::FileStamp> stamps_;
@@ -85,4 +85,4 @@ class SettingsWatch {
   std::vector<std::string> pending_;  // the flags that a restart would change
 };
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

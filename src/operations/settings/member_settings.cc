@@ -1,11 +1,10 @@
-#include "apps/holdfast/member_settings.h"
+#include "settings/member_settings.h"
 
 #include <algorithm>
 #include <climits>
 #include <cstdlib>
 
 #include "api/quota.h"
-#include "apps/holdfast/client_ports.h"
 #include "auth/password.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
@@ -22,9 +21,10 @@
 #include "os/posix_file_system.h"
 #include "os/resources.h"
 #include "peer/stream_codec.h"
+#include "settings/client_ports.h"
 #include "startup/discovery.h"
 
-namespace holdfast::app {
+namespace holdfast::settings {
 
 namespace {
 
@@ -289,7 +289,9 @@ absl::Status failed(std::string_view why) {
   return make_status(absl::StatusCode::kFailedPrecondition, fmt::format("error setting up initial cluster: {}", why));
 }
 
-DiscoveryClientOptions client_options(const config::DiscoveryConfig& discovery) {
+}  // namespace
+
+client::Options discovery_connection(const config::DiscoveryConfig& discovery) {
   client::Options connection;
   connection.endpoints = discovery.endpoints;
   connection.dial_timeout = discovery.dial_timeout;
@@ -308,10 +310,8 @@ DiscoveryClientOptions client_options(const config::DiscoveryConfig& discovery) 
                                         .key_file = discovery.key_file,
                                         .server_name = discovery.server_name,
                                         .verify_server = !discovery.insecure_skip_tls_verify};
-  return {std::move(connection), discovery.request_timeout};
+  return connection;
 }
-
-}  // namespace
 
 absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env::NameResolver& names, Logger& log,
                                          cluster::MemberConfig& settings, std::string& peer_tls_name) {
@@ -327,13 +327,6 @@ absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env
       if (split_url(url).is_tls() && config.peer_tls.trusted_ca_file.empty())
         peer_tls_name = config.discovery.srv_domain;
   return absl::OkStatus();
-}
-
-DiscoverySession::DiscoverySession(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log)
-    : io_(clock, 1, "discovery"),
-      client_(io_.at(0), client_options(discovery)),
-      discovery_(client_, log, discovery.token, discovery.endpoints) {
-  io_.start();
 }
 
 void export_constant_metrics(const config::ServerConfig& config, MemberId id, env::Metrics& metrics) {
@@ -365,4 +358,4 @@ void export_constant_metrics(const config::ServerConfig& config, MemberId id, en
         .set(feature.enabled ? 1 : 0);
 }
 
-}  // namespace holdfast::app
+}  // namespace holdfast::settings

@@ -1,4 +1,4 @@
-#include "apps/holdfast/peer_check.h"
+#include "preflight/peer_check.h"
 
 #include <algorithm>
 #include <filesystem>
@@ -7,16 +7,16 @@
 
 #include "absl/strings/str_join.h"
 #include "api/etcd_rules.h"
-#include "apps/holdfast/client_ports.h"
 #include "base/mutex.h"
 #include "grpc/protocol_choice.h"
 #include "os/posix_file_system.h"
 #include "os/system.h"
 #include "peer/dialer.h"
 #include "peer/remote_calls.h"
+#include "settings/client_ports.h"
 #include "tls/certificate_names.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 namespace {
 
@@ -104,14 +104,14 @@ absl::Status shake_hands(const tls::TlsServerOptions& server_options, const tls:
 class PeerCheck {
  public:
   PeerCheck(const config::ServerConfig& config, const cluster::MemberConfig& settings, const config::TlsFiles& tls,
-            const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report)
+            const settings::PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report)
       : config_(config),
         settings_(settings),
         tls_(tls),
         task_(task),
         report_(report),
-        transport_(transport_settings(config, settings, tls.auto_tls ? config::TlsFiles{.auto_tls = true} : tls,
-                                      dialling, quiet_)) {
+        transport_(settings::transport_settings(
+            config, settings, tls.auto_tls ? config::TlsFiles{.auto_tls = true} : tls, dialling, quiet_)) {
     for (const MemberRecord& member : task.members)
       if (member.id != task.self) peers_.push_back(member);
     io_.start();
@@ -272,8 +272,8 @@ class PeerCheck {
     std::string directory = std::filesystem::temp_directory_path(error) / "holdfast-check-XXXXXX";
     if (mkdtemp(directory.data()) == nullptr) return absl::UnavailableError(directory);
     certificate_directory_ = directory;
-    return self_signed_files(files_, quiet_, {.auto_tls = true}, tls::SelfSignedUse::peers, directory,
-                             config_.listen_peer_urls, clock_.unix_nanoseconds() / 1'000'000'000, 1);
+    return settings::self_signed_files(files_, quiet_, {.auto_tls = true}, tls::SelfSignedUse::peers, directory,
+                                       config_.listen_peer_urls, clock_.unix_nanoseconds() / 1'000'000'000, 1);
   }
 
   // Dials this member's own peer URLs in place of peers that are down. A non-local address may be routed here only from
@@ -297,11 +297,12 @@ class PeerCheck {
 
   // Returns false if the ports can't be used. That was reported before, or is shared with a running member.
   bool listen(InboundConnectionLog& arrivals, std::vector<std::unique_ptr<net::Listener>>& listeners) {
-    const auto choose = grpc::choose_protocol({.http = &arrivals, .http_options = peer_http_settings(config_)});
+    const auto choose =
+        grpc::choose_protocol({.http = &arrivals, .http_options = settings::peer_http_settings(config_)});
     const auto tls = tls_.auto_tls ? make_certificate() : tls_;
     if (!tls.ok()) return false;
     for (const Url& url : config_.listen_peer_urls) {
-      auto options = peer_listener_settings(config_, url, *tls);
+      auto options = settings::peer_listener_settings(config_, url, *tls);
       if (!options.ok() || url.is_unix()) return false;
       options->reuse_port = false;
       listeners.push_back(std::make_unique<net::Listener>(io_, *std::move(options), arrivals));
@@ -339,7 +340,7 @@ class PeerCheck {
   void check_own_handshakes(bool peers_work) {
     const auto listen_url = std::ranges::find_if(config_.listen_peer_urls, &Url::is_tls);
     if (listen_url == config_.listen_peer_urls.end()) return;
-    const auto options = peer_listener_settings(config_, *listen_url, tls_);
+    const auto options = settings::peer_listener_settings(config_, *listen_url, tls_);
     if (!options.ok()) return;
     const auto server = options->tls.value_or(tls::TlsServerOptions());
     for (const std::string& url : own_urls()) {
@@ -384,8 +385,8 @@ class PeerCheck {
 }  // namespace
 
 bool check_peers(const config::ServerConfig& config, const cluster::MemberConfig& settings, const config::TlsFiles& tls,
-                 const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report) {
+                 const settings::PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report) {
   return PeerCheck(config, settings, tls, dialling, task, report).run();
 }
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

@@ -1,4 +1,4 @@
-#include "apps/holdfast/settings_check.h"
+#include "preflight/settings_check.h"
 
 #include <openssl/x509.h>
 
@@ -9,10 +9,6 @@
 #include <set>
 
 #include "api/quota.h"
-#include "apps/holdfast/client_ports.h"
-#include "apps/holdfast/durable_paths.h"
-#include "apps/holdfast/member_backup.h"
-#include "apps/holdfast/member_settings.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -22,10 +18,14 @@
 #include "fmt/format.h"
 #include "monitor.pb.h"
 #include "os/resources.h"
+#include "preflight/durable_paths.h"
+#include "settings/client_ports.h"
+#include "settings/member_backup.h"
+#include "settings/member_settings.h"
 #include "tls/certificate_issuer.h"
 #include "tls/tls.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 namespace {
 
@@ -119,12 +119,12 @@ std::vector<std::string> named_files(const config::ServerConfig& config) {
 
 absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConfig& config, env::FileSystem& files,
                                                         const env::Clock& clock, Logger& log) {
-  absl::StatusOr<cluster::MemberConfig> settings = member_settings(config);
+  absl::StatusOr<cluster::MemberConfig> settings = settings::member_settings(config);
   RETURN_IF_ERROR(settings.status());
   RETURN_IF_ERROR(check_durable_paths(config, log));
-  RETURN_IF_ERROR(read_auth_settings(config, files, log, *settings));
+  RETURN_IF_ERROR(settings::read_auth_settings(config, files, log, *settings));
   if (settings->auth_token_type == "jwt") RETURN_IF_ERROR(auth::JsonWebTokens::create(settings->jwt, clock).status());
-  RETURN_IF_ERROR(check_backup_settings(config, files, clock));
+  RETURN_IF_ERROR(settings::check_backup_settings(config, files, clock));
   return settings;
 }
 
@@ -147,12 +147,12 @@ std::vector<PlannedListener> plan_listeners(const config::ServerConfig& config, 
   };
   const config::TlsFiles client_tls = planned_files(config.client_tls), peer_tls = planned_files(config.peer_tls);
   for (const Url& url : config.listen_peer_urls)
-    if (const auto options = peer_listener_settings(config, url, peer_tls); expect(options.status()))
+    if (const auto options = settings::peer_listener_settings(config, url, peer_tls); expect(options.status()))
       add({"peers", url.is_unix() ? url.socket_path() : url.host, *options}, peer_tls);
-  if (const auto ports = client_ports(config, client_tls, log); expect(ports.status()))
-    for (const Port& port : *ports) add({"clients", port.address, port.options}, client_tls);
-  if (const auto ports = metrics_ports(config, client_tls); expect(ports.status()))
-    for (const Port& port : *ports) add({"metrics", port.address, port.options}, client_tls);
+  if (const auto ports = settings::client_ports(config, client_tls, log); expect(ports.status()))
+    for (const settings::Port& port : *ports) add({"clients", port.address, port.options}, client_tls);
+  if (const auto ports = settings::metrics_ports(config, client_tls); expect(ports.status()))
+    for (const settings::Port& port : *ports) add({"metrics", port.address, port.options}, client_tls);
   return listeners;
 }
 
@@ -181,7 +181,7 @@ std::optional<Finding> check_stored_peer_url(const config::ServerConfig& config,
 }
 
 SettingsWatch::SettingsWatch(const config::ServerConfig& config, const cluster::MemberConfig& member,
-                             std::function<config::Outcome()> read_again, const LoadedTls& loaded_tls,
+                             std::function<config::Outcome()> read_again, const settings::LoadedTls& loaded_tls,
                              env::FileSystem& files, const env::Clock& clock)
     : config_(config),
       read_again_(std::move(read_again)),
@@ -252,7 +252,7 @@ absl::Status SettingsWatch::predict_restart() {
   for (const auto& [name, value] : fixed_settings(next.config, *member))
     if (shared_.contains(name) && shared_[name] != value && std::ranges::count(pending_, name) == 0)
       pending_.push_back(name);
-  absl::Status status = LoadedTls(next.config, quiet).state().error;
+  absl::Status status = settings::LoadedTls(next.config, quiet).state().error;
   plan_listeners(next.config, quiet, [&](const absl::Status& error) { status.Update(error); });
   return status;
 }
@@ -309,4 +309,4 @@ void SettingsWatch::add_certificates(holdfastpb::InspectResponse& response) cons
   }
 }
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

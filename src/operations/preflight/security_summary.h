@@ -6,11 +6,11 @@
 #include <optional>
 #include <string>
 
-#include "apps/holdfast/loaded_tls.h"
 #include "cluster/finding.h"
 #include "config/config.h"
+#include "settings/loaded_tls.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 // Whether authentication (`auth enable`) is on. `administrator_without_password` means that it is on, but that an
 // administrator has no password.
@@ -20,9 +20,10 @@ struct SecuritySummary {
   std::string text;         // "Client TLS: mutual; Peer TLS: off; ...", which doctor splits into a table
   bool is_exposed = false;  // an unauthenticated remote client may be able to access the data
 };
-SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, const LoadedTls& loaded);
+SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users,
+                                  const settings::LoadedTls& loaded);
 
 // For a member with auth on: returns a finding if others than members can use the peer port, even only local accounts.
-std::optional<cluster::Finding> check_peer_port(const config::ServerConfig& config, const LoadedTls& loaded);
+std::optional<cluster::Finding> check_peer_port(const config::ServerConfig& config, const settings::LoadedTls& loaded);
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

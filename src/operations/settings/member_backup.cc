@@ -1,11 +1,7 @@
-#include "apps/holdfast/member_backup.h"
-
-#include <sys/stat.h>
+#include "settings/member_backup.h"
 
 #include <future>
-#include <set>
 
-#include "absl/strings/str_split.h"
 #include "base/errors.h"
 #include "cluster/desired_members.h"
 #include "os/mounts.h"
@@ -13,11 +9,8 @@
 #include "os/system.h"
 #include "s3/restore_store.h"
 #include "s3/s3_store.h"
-#include "s3/store_probe.h"
 
-namespace holdfast::app {
-
-namespace {
+namespace holdfast::settings {
 
 std::string restore_key_file(const config::ServerConfig& config) {
   return config.restore_key_file.empty()     ? config.backup_key_file
@@ -32,18 +25,6 @@ absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_for_check(const std::s
   });
 }
 
-// Only warns, because an existing backup may need the key.
-void check_key_file(const std::string& path, env::FileSystem& files, CheckReport& report) {
-  constexpr size_t kDistinctCharactersMin = 8;  // 32 random hex digits nearly always have more
-  for (const std::string& key : backup::load_keys(files, path).value_or(backup::UserKeys()))
-    if (std::set(key.begin(), key.end()).size() < kDistinctCharactersMin)
-      report.warning(fmt::format("the key in {} is easy to guess; generate one with `openssl rand -hex 32`", path));
-  if (struct stat info{}; ::stat(path.c_str(), &info) == 0 && (info.st_mode & S_IROTH) != 0)
-    report.warning(fmt::format("all users can read the key in {}; set its mode to 600", path));
-}
-
-}  // namespace
-
 absl::Status check_backup_settings(const config::ServerConfig& config, env::FileSystem& files,
                                    const env::Clock& clock) {
   if (!config.restore_from_backup.empty())
@@ -56,26 +37,6 @@ absl::Status check_backup_settings(const config::ServerConfig& config, env::File
       RETURN_IF_ERROR(
           open_for_check(url, url == config.backup_url, {.files = files, .clock = clock, .random = random}).status());
   return absl::OkStatus();
-}
-
-void check_backup_stores(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock,
-                         CheckReport& report) {
-  os::SystemRandom random;
-  const auto check = [&](const std::string& url, const std::string& key_file, bool writes) {
-    const auto store = open_for_check(url, writes, {.files = files, .clock = clock, .random = random});
-    if (!report.expect(store.status()) || (writes && !report.expect(s3::probe_store(**store, random)))) return;
-    if (writes) report.good(fmt::format("can write, list, read and delete objects in {}", url));
-    const auto repository =
-        backup::open_repository(**store, backup::load_keys(files, key_file).value_or(backup::UserKeys()));
-    if (absl::IsNotFound(repository.status()) && (writes || config.restore_from_backup == "if-any"))
-      report.note(fmt::format("{} has no backup yet", url));
-    else if (report.expect(repository.status()))
-      report.good(fmt::format("can open the backup in {}, whose owner has the peer URLs {}", url,
-                              fmt::join(repository->manifest.owner.peer_urls, ",")));
-  };
-  for (const auto path : absl::StrSplit(config.backup_key_file, ',')) check_key_file(std::string(path), files, report);
-  if (!config.backup_url.empty()) check(config.backup_url, config.backup_key_file, true);
-  if (!config.restore_source.empty()) check(config.restore_source, restore_key_file(config), false);
 }
 
 absl::StatusOr<holdfastpb::BackupResponse> run_backup_action(backup::Uploader* uploader,
@@ -175,4 +136,4 @@ void MemberBackup::stop(backup::Uploader& uploader) {
     environment_.process.die("the backup store isn't responding; exiting without a final upload");
 }
 
-}  // namespace holdfast::app
+}  // namespace holdfast::settings

@@ -5,11 +5,11 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "apps/holdfast/check_report.h"
 #include "cluster/finding.h"
 #include "config/config.h"
+#include "preflight/check_report.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 // Returns a permanent error if systemd would delete one of the paths when this process exits. Logs other problems.
 absl::Status check_durable_paths(const config::ServerConfig& config, Logger& log);
@@ -21,4 +21,4 @@ std::vector<cluster::Finding> diagnose_durable_paths(const config::ServerConfig&
 void check_paths_in_unit(const config::ServerConfig& config, const std::vector<std::string>& inputs,
                          CheckReport& report);
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

@@ -16,7 +16,7 @@
 #include "net/listener.h"
 #include "tls/certificate_issuer.h"
 
-namespace holdfast::app {
+namespace holdfast::settings {
 
 // Converts the TLS flags into options for the tls library, and creates self-signed certificates (TLS-06, TLS-07).
 
@@ -59,4 +59,10 @@ absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& confi
 // Returns the ports for --listen-metrics-urls.
 absl::StatusOr<std::vector<Port>> metrics_ports(const config::ServerConfig& config, const config::TlsFiles& tls);
 
-}  // namespace holdfast::app
+// Where a request for /metrics came from: a client port, a port of --listen-metrics-urls, or the gRPC proxy.
+enum class MetricsPort : uint8_t { client, separate, proxy };
+// Applies --traffic-metrics. /metrics is unauthenticated, so by default it names key prefixes only on a port where
+// anyone can read all keys anyway.
+bool metrics_name_prefixes(const config::ServerConfig& config, MetricsPort port, bool is_auth_enabled);
+
+}  // namespace holdfast::settings

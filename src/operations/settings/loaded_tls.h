@@ -14,7 +14,7 @@
 #include "tls/tls.h"
 #include "tls/tls_errors.h"
 
-namespace holdfast::app {
+namespace holdfast::settings {
 
 class LoadedTls {
  public:
@@ -58,4 +58,4 @@ class LoadedTls {
   std::vector<Entry> entries_;
 };
 
-}  // namespace holdfast::app
+}  // namespace holdfast::settings

@@ -1,16 +1,16 @@
-#include "apps/holdfast/client_ports.h"
+#include "settings/client_ports.h"
 
 #include <algorithm>
 #include <charconv>
 
-#include "apps/holdfast/member_settings.h"
 #include "base/errors.h"
 #include "base/permanent_error.h"
 #include "config/validate.h"
 #include "fmt/format.h"
 #include "os/posix_file_system.h"
+#include "settings/member_settings.h"
 
-namespace holdfast::app {
+namespace holdfast::settings {
 
 tls::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files) {
   using Version = tls::TlsRestrictions::Version;
@@ -205,4 +205,11 @@ absl::StatusOr<std::vector<Port>> metrics_ports(const config::ServerConfig& conf
   return ports;
 }
 
-}  // namespace holdfast::app
+bool metrics_name_prefixes(const config::ServerConfig& config, MetricsPort port, bool is_auth_enabled) {
+  const bool keys_are_public = port == MetricsPort::client && !is_auth_enabled &&
+                               (config.enable_grpc_gateway || config.listen_client_http_urls.empty());
+  return (config.traffic_metrics == "always" && port != MetricsPort::proxy) ||
+         (config.traffic_metrics == "auto" && keys_are_public);
+}
+
+}  // namespace holdfast::settings

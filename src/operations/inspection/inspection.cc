@@ -1,65 +1,31 @@
-#include "apps/holdfast/inspection.h"
+#include "inspection/inspection.h"
 
 #include <algorithm>
 
-#include "absl/strings/str_split.h"
 #include "api/quota.h"
 #include "apply/alarm_store.h"
-#include "apps/holdfast/security_summary.h"
 #include "auth/password.h"
 #include "base/errors.h"
 #include "base/text.h"
-#include "config/flag_table.h"
-#include "config/settings_report.h"
+#include "config/build_info.h"
 #include "doctor/diagnosis.h"
 #include "fmt/format.h"
+#include "inspection/redaction.h"
 #include "monitor.pb.h"
 #include "os/resources.h"
+#include "preflight/security_summary.h"
+#include "preflight/sync_probe.h"
 #include "rpc/monitor_service.h"
 #include "wal/wal.h"
 
-namespace holdfast::app {
+namespace holdfast::inspection {
 
 namespace {
-
-// --discovery-user may be "user:password".
-constexpr std::string_view kSecretFlags[] = {"discovery-password", "discovery-user", "discovery-token",
-                                             "initial-cluster-token"};
-// The server log repeats the command line, the environment and the settings. Lines with these words are left out.
-constexpr std::string_view kSecretWords[] = {"password", "token", "discovery-user", "environment variable"};
 
 constexpr size_t kMeasuredSyncs = 20;
 constexpr env::Duration kMeasurementTime = std::chrono::milliseconds(500);
 // A measurement is reused for this long, so that calls can't keep the disk busy.
 constexpr env::Duration kMeasurementAgeMax = std::chrono::seconds(3);
-
-bool holds_secret(const config::ServerFlag& flag, const std::string& value) {
-  return !value.empty() && value != flag.default_text && std::ranges::count(kSecretFlags, flag.name) > 0;
-}
-
-std::string settings_without_secrets(const config::ServerConfig& config) {
-  std::string text;
-  for (const config::ServerFlag& flag : config::flag_table()) {
-    const std::string value = config::value_text(flag, config);
-    text += fmt::format("--{}={}\n", flag.name,
-                        holds_secret(flag, value) ? "(secret)" : config::without_password(flag.name, value));
-  }
-  return text;
-}
-
-std::string log_without_secrets(const std::string& log, const config::ServerConfig& config) {
-  std::vector<std::string> words(std::begin(kSecretWords), std::end(kSecretWords));
-  if (!config.discovery.token.empty()) words.push_back(ascii_lower(config.discovery.token));  // is part of keys
-  std::string text;
-  for (const absl::string_view piece : absl::StrSplit(log, '\n', absl::SkipEmpty())) {
-    const std::string_view line(piece.data(), piece.size());
-    const std::string lower = ascii_lower(line);
-    const bool secret = std::ranges::any_of(words, [&](const std::string& word) { return lower.contains(word); });
-    text += secret ? "(left out, because it may contain a secret)" : line;
-    text += '\n';
-  }
-  return text;
-}
 
 constexpr char kSyncMetric[] = "etcd_disk_wal_fsync_duration_seconds",
                kSlowWatchersMetric[] = "etcd_debugging_mvcc_slow_watcher_total";
@@ -162,9 +128,10 @@ doctor::MemberReport Inspection::inspect() {
   read_metrics(report);
   cluster::MemberStatus self = parts_.member.status();
   std::vector<cluster::Finding>& findings = report.findings.emplace(parts_.settings_watch.check(self.members.size()));
-  if (const auto finding = check_stored_peer_url(parts_.config, self.id, self.members)) findings.push_back(*finding);
+  if (const auto finding = preflight::check_stored_peer_url(parts_.config, self.id, self.members))
+    findings.push_back(*finding);
   if (parts_.users.enabled())
-    if (const auto finding = check_peer_port(parts_.config, parts_.loaded_tls)) findings.push_back(*finding);
+    if (const auto finding = preflight::check_peer_port(parts_.config, parts_.loaded_tls)) findings.push_back(*finding);
   if (const auto finding = check_root_password()) findings.push_back(*finding);
   if (parts_.audit != nullptr && parts_.audit->is_failing())
     findings.push_back(
@@ -218,30 +185,11 @@ void Inspection::add_details(holdfastpb::InspectResponse& response) {
   if (!measured_at_ || parts_.clock.now() - *measured_at_ > kMeasurementAgeMax) {
     const std::string path = parts_.settings.wal_path() + "/doctor.tmp";
     parts_.files.remove(path).IgnoreError();  // a crash may have left it
-    syncs_ = measure_syncs(parts_.files, parts_.clock, path, kMeasuredSyncs, kMeasurementTime);
+    syncs_ = preflight::measure_syncs(parts_.files, parts_.clock, path, kMeasuredSyncs, kMeasurementTime);
     measured_at_ = parts_.clock.now();
   }
   if (!syncs_.ok()) return response.set_sync_error(std::string(message(syncs_.status())));
   for (const env::Duration sync : *syncs_) response.add_sync_us(sync / std::chrono::microseconds(1));
 }
 
-absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files, const env::Clock& clock,
-                                                         const std::string& path, size_t count, env::Duration limit) {
-  const auto file = files.open(path, env::OpenMode::create);
-  if (!file.ok()) return file.status();
-  RETURN_IF_ERROR(files.remove(path));  // at once, so that nothing is left
-  const std::string block(4096, 'x');
-  const env::Instant end = clock.now() + limit;
-  std::vector<env::Duration> syncs;
-  do {
-    const env::Instant start = clock.now();
-    absl::Status status = (*file)->write_at(syncs.size() * block.size(), block);
-    if (status.ok()) status = (*file)->sync_data();
-    if (!status.ok()) return status;
-    syncs.push_back(clock.now() - start);
-  } while (syncs.size() < count && clock.now() < end);
-  std::ranges::sort(syncs);
-  return syncs;
-}
-
-}  // namespace holdfast::app
+}  // namespace holdfast::inspection

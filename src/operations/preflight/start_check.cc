@@ -1,4 +1,4 @@
-#include "apps/holdfast/start_check.h"
+#include "preflight/start_check.h"
 
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
@@ -11,16 +11,6 @@
 #include <future>
 
 #include "api/quota.h"
-#include "apps/holdfast/check_report.h"
-#include "apps/holdfast/client_ports.h"
-#include "apps/holdfast/durable_paths.h"
-#include "apps/holdfast/inspection.h"
-#include "apps/holdfast/limits.h"
-#include "apps/holdfast/member_backup.h"
-#include "apps/holdfast/member_settings.h"
-#include "apps/holdfast/peer_check.h"
-#include "apps/holdfast/security_summary.h"
-#include "apps/holdfast/settings_check.h"
 #include "backend/lmdb/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -35,13 +25,23 @@
 #include "os/system.h"
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
+#include "preflight/backup_check.h"
+#include "preflight/check_report.h"
+#include "preflight/durable_paths.h"
+#include "preflight/peer_check.h"
+#include "preflight/security_summary.h"
+#include "preflight/settings_check.h"
+#include "preflight/sync_probe.h"
+#include "settings/client_ports.h"
+#include "settings/member_settings.h"
+#include "settings/resource_limits.h"
 #include "startup/auto_finder.h"
 #include "startup/copy_check.h"
 #include "startup/data_repair.h"
 #include "tls/tls.h"
 #include "wal/replay.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 namespace {
 
@@ -81,7 +81,7 @@ class StartCheck {
     report_.begin("ports");
     check_ports();
     report_.begin("certificates");
-    const LoadedTls loaded_tls(config_, report_);
+    const settings::LoadedTls loaded_tls(config_, report_);
     check_certificates(loaded_tls.state());
     report_.begin("security");
     const SecuritySummary protection = describe_security(config_, UsersAndRoles::unknown, loaded_tls);
@@ -130,8 +130,8 @@ class StartCheck {
     settings_ = *std::move(settings);
     settings_.fit_into_memory(os::available_memory());
     check_paths_in_unit(config_, named_files(config_), report_);
-    report_.expect(check_resources(config_));
-    if (config_.memory_mlock) report_.expect(lock_memory());
+    report_.expect(settings::check_resources(config_));
+    if (config_.memory_mlock) report_.expect(settings::lock_memory());
 
     for (const std::string& path : {config_.audit_log, config_.audit_key_log})
       if (!path.empty()) report_.expect(check_writable(path));
@@ -167,7 +167,7 @@ class StartCheck {
     if (report_.expect(status)) report_.good(fmt::format("can listen for {} on {}", use, address));
   }
 
-  void check_certificates(LoadedTls::State loaded) {
+  void check_certificates(settings::LoadedTls::State loaded) {
     if (!report_.failed()) report_.expect(loaded.error);  // check_ports() reports the files of the listeners
     report_.expect(loaded.handshake_error);
     describe_port("clients", client_tls_, config_.advertise_client_urls);
@@ -279,8 +279,8 @@ class StartCheck {
     net::SystemNameResolver names;
     if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_bootstrap(names, settings_))) return "";
     NullLogger quiet;
-    const PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
-    const peer::TransportSettings transport = transport_settings(
+    const settings::PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
+    const peer::TransportSettings transport = settings::transport_settings(
         config_, settings_, peer_tls_.auto_tls ? config::TlsFiles{.auto_tls = true} : peer_tls_, dialling, quiet);
     peer::RemoteCalls remote(io_.at(0), transport);
     membership::InitialCluster others = settings_.initial_cluster;
@@ -409,11 +409,11 @@ class StartCheck {
       return "register with the discovery service, which wasn't contacted, and wait there for the other members";
     NullLogger quiet;  // it is normal that the other members of a new cluster don't respond yet
     net::SystemNameResolver names;
-    PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
+    settings::PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
     if (!config_.discovery.srv_domain.empty() &&
-        !report_.expect(find_initial_cluster_by_dns(config_, names, quiet, settings_, dialling.tls_name)))
+        !report_.expect(settings::find_initial_cluster_by_dns(config_, names, quiet, settings_, dialling.tls_name)))
       return "";
-    const peer::TransportSettings transport = transport_settings(
+    const peer::TransportSettings transport = settings::transport_settings(
         config_, settings_, peer_tls_.auto_tls ? config::TlsFiles{.auto_tls = true} : peer_tls_, dialling, quiet);
     peer::RemoteCalls remote(io_.at(0), transport);
     os::ThreadExecutor executor("check", clock_);
@@ -455,9 +455,9 @@ class StartCheck {
 
 }  // namespace
 
-int check_start(const config::Outcome& outcome, bool is_running) {
+int check_start(const config::Outcome& outcome, bool is_running, const CheckReport::Print& print) {
   const bool valid = outcome.next == config::Outcome::Next::run;
-  CheckReport report;
+  CheckReport report(print);
   report.begin("settings");
   for (const config::Notice& notice : outcome.notices) {
     const bool is_reason = !valid && outcome.to_stderr.empty() && &notice == &outcome.notices.back();
@@ -467,8 +467,8 @@ int check_start(const config::Outcome& outcome, bool is_running) {
   // The usage follows the first line.
   if (!valid && !report.failed()) report.problem(outcome.to_stderr.substr(0, outcome.to_stderr.find('\n')));
   const std::string action = valid ? StartCheck(outcome.config, is_running, report).run() : "";
-  fmt::print("\nA start would {}.\n", report.failed() ? "fail, or the member couldn't serve" : action);
+  print(fmt::format("\nA start would {}.\n", report.failed() ? "fail, or the member couldn't serve" : action));
   return report.failed() ? EXIT_FAILURE : EXIT_SUCCESS;
 }
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

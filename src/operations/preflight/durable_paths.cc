@@ -1,4 +1,4 @@
-#include "apps/holdfast/durable_paths.h"
+#include "preflight/durable_paths.h"
 
 #include <cstdlib>
 #include <filesystem>
@@ -8,7 +8,7 @@
 #include "os/storage_check.h"
 #include "s3/s3_store.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 namespace {
 
@@ -88,4 +88,4 @@ void check_paths_in_unit(const config::ServerConfig& config, const std::vector<s
                   : report.problem(fmt::format("in {}, {}", unit, problem.text()));
 }
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

@@ -1,4 +1,4 @@
-#include "apps/holdfast/security_summary.h"
+#include "preflight/security_summary.h"
 
 #include <algorithm>
 #include <vector>
@@ -6,7 +6,7 @@
 #include "fmt/format.h"
 #include "tls/certificate_issuer.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 namespace {
 
@@ -47,7 +47,7 @@ PortSecurity protection_of(const std::vector<Url>& urls, const config::TlsFiles&
   return {.how = "mutual" + but, .is_closed = but.empty()};
 }
 
-PortSecurity protection_of_peer_port(const config::ServerConfig& config, const LoadedTls& loaded) {
+PortSecurity protection_of_peer_port(const config::ServerConfig& config, const settings::LoadedTls& loaded) {
   const std::vector<Url>& urls = config.listen_peer_urls;
   if (urls.empty()) return {.how = "not needed (no peer port)", .is_closed = true};
   PortSecurity peers = protection_of(urls, config.peer_tls);
@@ -66,7 +66,7 @@ std::string describe_authentication(UsersAndRoles users, const PortSecurity& pee
 
 }  // namespace
 
-std::optional<cluster::Finding> check_peer_port(const config::ServerConfig& config, const LoadedTls& loaded) {
+std::optional<cluster::Finding> check_peer_port(const config::ServerConfig& config, const settings::LoadedTls& loaded) {
   const PortSecurity peers = protection_of_peer_port(config, loaded);
   if (peers.is_closed) return std::nullopt;
   return cluster::Finding{
@@ -78,7 +78,8 @@ std::optional<cluster::Finding> check_peer_port(const config::ServerConfig& conf
       "member, set --listen-peer-urls=none."};
 }
 
-SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, const LoadedTls& loaded) {
+SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users,
+                                  const settings::LoadedTls& loaded) {
   std::vector<Url> client_urls = config.listen_client_urls;
   client_urls.insert(client_urls.end(), config.listen_client_http_urls.begin(), config.listen_client_http_urls.end());
   const config::TlsFiles& client_tls = config.client_tls;
@@ -98,4 +99,4 @@ SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRo
                                users == UsersAndRoles::administrator_without_password};
 }
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

@@ -1,5 +1,5 @@
 // Converts the user's configuration into the options of the server's components. Also finds the members of a new
-// cluster through DNS or the discovery service, whose client DiscoverySession owns.
+// cluster through DNS.
 #pragma once
 
 #include <functional>
@@ -7,8 +7,8 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "apps/holdfast/discovery_client.h"
 #include "base/log.h"
+#include "client/options.h"
 #include "cluster/member_config.h"
 #include "config/config.h"
 #include "env/executor.h"
@@ -16,13 +16,11 @@
 #include "env/process.h"
 #include "grpc/grpc_server.h"
 #include "http/http.h"
-#include "net/io_thread.h"
 #include "net/listener.h"
 #include "os/log_file.h"
 #include "peer/transport_environment.h"
-#include "startup/discovery.h"
 
-namespace holdfast::app {
+namespace holdfast::settings {
 
 absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig& config);
 os::RotationSettings rotation_settings(const config::LogRotation& flags);
@@ -48,28 +46,18 @@ http::HttpOptions peer_http_settings(const config::ServerConfig& config);
 // Largest request body of the JSON gateway in bytes. Base64 makes a message a third longer.
 size_t json_bytes_max(const config::ServerConfig& config);
 
-// Finds the members of a new cluster if --initial-cluster isn't given: from DNS SRV records (--discovery-srv), or
-// through the discovery service of another cluster (--discovery-endpoints). See OPS-01..04; etcd embed/config.go
+// If --initial-cluster isn't given, the members of a new cluster come from DNS SRV records (--discovery-srv), or from
+// the discovery service of another cluster (--discovery-endpoints). See OPS-01..04; etcd embed/config.go
 // PeerURLsMapAndToken.
+
+client::Options discovery_connection(const config::DiscoveryConfig& discovery);
 
 // Sets settings.initial_cluster from DNS. Sets `peer_tls_name` if the peers' certificates must contain the domain
 // instead of each peer's host name. Blocks during the DNS queries.
 absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env::NameResolver& names, Logger& log,
                                          cluster::MemberConfig& settings, std::string& peer_tls_name);
 
-// Client of the discovery service, with its own thread for the connection.
-class DiscoverySession {
- public:
-  DiscoverySession(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log);
-  startup::Discovery& discovery() { return discovery_; }
-
- private:
-  net::IoPool io_;
-  DiscoveryClient client_;
-  startup::V3Discovery discovery_;
-};
-
 // Sets the metrics that never change: version, member id, quota and feature gates.
 void export_constant_metrics(const config::ServerConfig& config, MemberId id, env::Metrics& metrics);
 
-}  // namespace holdfast::app
+}  // namespace holdfast::settings

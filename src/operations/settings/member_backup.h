@@ -4,21 +4,24 @@
 
 #include <memory>
 
-#include "apps/holdfast/check_report.h"
 #include "backup/uploader.h"
 #include "config/config.h"
 #include "member/backup_restore.h"
 #include "monitor.pb.h"
 #include "os/thread_executor.h"
+#include "s3/s3_store.h"
 
-namespace holdfast::app {
+namespace holdfast::settings {
+
+// Returns the key files for --restore-from-backup, or "" if that backup is unencrypted.
+std::string restore_key_file(const config::ServerConfig& config);
+
+// Opens a store that doesn't wait for an outage to end. Contacts nothing.
+absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_for_check(const std::string& url, bool writes,
+                                                                    const s3::StoreParts& parts);
 
 // Validates --backup-url, --backup-key-file and --restore-from-backup, without contacting the object store.
 absl::Status check_backup_settings(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock);
-
-// For `holdfast check`: tries each operation on the store of --backup-url, and opens the repositories with their keys.
-void check_backup_stores(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock,
-                         CheckReport& report);
 
 // Serves the Backup RPC. `uploader` is null without --backup-url.
 absl::StatusOr<holdfastpb::BackupResponse> run_backup_action(backup::Uploader* uploader,
@@ -52,4 +55,4 @@ class MemberBackup {
   os::ThreadExecutor log_thread_{"backup-log", environment_.clock}, bulk_thread_{"backup-bulk", environment_.clock};
 };
 
-}  // namespace holdfast::app
+}  // namespace holdfast::settings

@@ -8,11 +8,11 @@
 
 #include <vector>
 
-#include "apps/holdfast/check_report.h"
-#include "apps/holdfast/member_settings.h"
 #include "membership/cluster.h"
+#include "preflight/check_report.h"
+#include "settings/member_settings.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 struct PeerCheckTask {
   // The ID of the member that is being checked. 0 if unknown: then check_peers() dials the peers, but doesn't compare
@@ -31,6 +31,6 @@ struct PeerCheckTask {
 // --peer-auto-tls, they needn't exist yet. Blocks for at most about twenty seconds. Returns true if this member and the
 // peers that responded form a quorum, or if there are no peers. Other problems appear only in `report`.
 bool check_peers(const config::ServerConfig& config, const cluster::MemberConfig& settings, const config::TlsFiles& tls,
-                 const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report);
+                 const settings::PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report);
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight

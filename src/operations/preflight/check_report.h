@@ -2,7 +2,7 @@
 // would log. Not thread-safe.
 #pragma once
 
-#include <cstdio>
+#include <functional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -12,10 +12,13 @@
 #include "base/log.h"
 #include "fmt/format.h"
 
-namespace holdfast::app {
+namespace holdfast::preflight {
 
 class CheckReport : public Logger {
  public:
+  using Print = std::function<void(std::string_view text)>;
+  explicit CheckReport(Print print) : print_(std::move(print)) {}
+
   // Sets the topic, such as "peers", that labels the following lines. The string isn't copied.
   void begin(std::string_view topic) { topic_ = topic; }
   void good(std::string_view text) { print("ok", text); }
@@ -42,12 +45,12 @@ class CheckReport : public Logger {
 
  private:
   void print(std::string_view result, std::string_view text) {
-    fmt::print("{:8} {}: {}\n", result, topic_, text);
-    std::fflush(stdout);
+    print_(fmt::format("{:8} {}: {}\n", result, topic_, text));
   }
 
+  Print print_;
   std::string_view topic_;
   bool failed_ = false;
 };
 
-}  // namespace holdfast::app
+}  // namespace holdfast::preflight
