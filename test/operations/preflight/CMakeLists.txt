@@ -1,0 +1,1 @@
+holdfast_test(preflight_test SOURCES security_summary_test.cc settings_check_test.cc start_check_test.cc DEPENDS preflight)

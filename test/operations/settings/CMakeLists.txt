@@ -1,0 +1,1 @@
+holdfast_test(settings_test SOURCES client_ports_test.cc member_settings_test.cc DEPENDS settings)
