@@ -142,7 +142,7 @@ Peer::Peer(const TransportEnvironment& environment, MemberId id, const std::vect
       status_(status),
       picker_(urls),
       gate_(gate),
-      inbox_(environment, id, series),
+      inbox_(environment, id),
       msgapp_writer_(environment, id, StreamType::msgapp, status, series, gate_),
       message_writer_(environment, id, StreamType::message, status, series, gate_),
       pipeline_(environment, id, picker_, status, series),

@@ -53,8 +53,8 @@ std::optional<std::string_view> rejection(const TransportEnvironment& environmen
   return std::nullopt;
 }
 
-Inbox::Inbox(const TransportEnvironment& environment, MemberId remote, PeerSeries& series)
-    : environment_(environment), remote_(remote), series_(series), backlog_(std::make_shared<Backlog>()) {
+Inbox::Inbox(const TransportEnvironment& environment, MemberId remote)
+    : environment_(environment), remote_(remote), backlog_(std::make_shared<Backlog>()) {
   backlog_->bytes_max = scale_to_memory(kInboxBytesMax, environment.settings.memory_bytes, 4 << 20);
 }
 

@@ -27,7 +27,7 @@ namespace holdfast::peer {
 // instead. Used on the transport's thread only.
 class Inbox {
  public:
-  Inbox(const TransportEnvironment& environment, MemberId remote, PeerSeries& series);
+  Inbox(const TransportEnvironment& environment, MemberId remote);
   ~Inbox();
 
   // Passes `messages` to raft. Drops the stream's keep-alives (link heartbeats), messages from removed members and
@@ -44,7 +44,6 @@ class Inbox {
 
   const TransportEnvironment& environment_;
   const MemberId remote_;
-  PeerSeries& series_;
   std::shared_ptr<Backlog> backlog_;  // shared with the batches that raft hasn't processed yet
 };
 
