@@ -4,3 +4,7 @@ holdfast_library(backend
           lmdb/lmdb_sweeps.cc lmdb/lmdb_tree.cc lmdb/lmdb_writer.cc memory_engine.cc page_pin.cc
   DEPENDS base env
   PACKAGES PkgConfig::LMDB PkgConfig::LZ4 absl::cord absl::status absl::statusor)
+
+if(NOT LMDB_VERSION MATCHES "^0\\.9\\.")
+  message(FATAL_ERROR "Holdfast needs LMDB 0.9, but found ${LMDB_VERSION}, which has another file format.")
+endif()

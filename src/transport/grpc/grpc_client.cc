@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "grpc/grpc_client_parts.h"
+#include "grpc/nghttp2_limits.h"
 
 namespace holdfast::grpc {
 namespace {
@@ -77,6 +78,7 @@ GrpcClient::Session::Session(Core& core, net::Connection& connection) : core_(co
   nghttp2_session_callbacks_set_send_data_callback(callbacks, Callbacks::send_data);
   nghttp2_option* option = nullptr;
   nghttp2_option_new(&option);
+  lift_nghttp2_limits(option);
   nghttp2_option_set_no_closed_streams(option, 1);
   nghttp2_option_set_no_auto_window_update(option, 1);  // so that calls can be paused
   // Used until the server's SETTINGS arrive. nghttp2 would assume 100, but gRPC servers accept more.

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "grpc/http2_stream.h"
+#include "grpc/nghttp2_limits.h"
 
 namespace holdfast::grpc {
 namespace {
@@ -129,6 +130,7 @@ Http2Session::Http2Session(const Parts& parts)
   nghttp2_session_callbacks_set_send_data_callback(callbacks, Callbacks::send_data);
   nghttp2_option* option = nullptr;
   nghttp2_option_new(&option);
+  lift_nghttp2_limits(option);
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
   // Old Go clients send a whole URL as :authority ("http://127.0.0.1:2379"). nghttp2's check rejects that with a stream

@@ -178,6 +178,23 @@ TEST(AbuseLimits, UnansweredRequestsAreReadAheadUpToALimit) {
   }
 }
 
+// Both sides queue more frames than nghttp2 1.71 allows by default.
+TEST(AbuseLimits, ThousandsOfCallsAtOnceKeepTheirConnection) {
+  constexpr int kCalls = 12'000;
+  EchoServer server(1);
+  BlockingGrpc client(server.listener->port());
+  std::atomic<int> good = 0, ended = 0;
+  client.run([&] {
+    for (int i = 0; i < kCalls; ++i)
+      client.client().unary("/test.Echo/Unary", "x", {}, [&](const absl::Status& status, std::string_view) {
+        good += status.ok();
+        ++ended;
+      });
+  });
+  ASSERT_TRUE(eventually([&] { return ended == kCalls; }));
+  EXPECT_EQ(good, kCalls);
+}
+
 // CVE-2025-8671: requests that make the server do the resetting. Their header lists are too long.
 TEST_F(AbuseTest, ProvokedServerResets) {
   RawSocket raw(server.listener->port());

@@ -22,6 +22,8 @@
 #include "backend/page_pin.h"
 #include "base/mutex.h"
 
+static_assert(MDB_VERSION_MAJOR == 0 && MDB_VERSION_MINOR == 9, "lmdb_tree.h parses the pages of LMDB 0.9");
+
 namespace holdfast::backend {
 
 class LmdbWriter;
