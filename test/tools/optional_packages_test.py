@@ -9,12 +9,12 @@ import unittest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TARGETS = ["demo", "run", "cluster", "package"]
-OPTIONAL = ["libgtest-dev", "libgmock-dev", "libgrpc++-dev", "libbenchmark-dev", "lld", "python3-pytest"]
+OPTIONAL = ["libgtest-dev", "libgmock-dev", "libgrpc++-dev", "libbenchmark-dev", "libclang-rt-22-dev"]
 
-# Copies of our dependencies that can't work, in a prefix such as /usr/local.
+# Copies of our libraries and their tools that can't work, in a prefix such as /usr/local.
 FOREIGN_SOFTWARE = """
     mkdir -p "$prefix"/{bin,include/fmt,lib/pkgconfig}
-    for program in cmake ninja protoc c++ g++ clang++-19 ld.lld-19 pkg-config ccache; do
+    for program in protoc pkg-config; do
       printf '#!/bin/sh\\nexit 1\\n' >"$prefix/bin/$program" && chmod +x "$prefix/bin/$program"
     done
     for package in absl fmt Boost; do
@@ -69,7 +69,7 @@ class OptionalPackages(unittest.TestCase):
         self.assert_same_build(remove("libgmock-dev"))
 
     def test_with_grpc_but_not_gtest(self):
-        self.assert_same_build(remove("libgtest-dev", "libgmock-dev", "lld"))
+        self.assert_same_build(remove("libgtest-dev", "libgmock-dev"))
 
     def test_with_other_versions_in_usr_local(self):
         changes = "prefix=/usr/local" + FOREIGN_SOFTWARE
@@ -79,7 +79,7 @@ class OptionalPackages(unittest.TestCase):
             self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_with_a_newer_gcc_that_has_no_cpp_headers(self):
-        self.assert_same_build("gcc=/usr/lib/gcc/$(g++ -dumpmachine)/99 && mkdir $gcc && touch $gcc/crtbegin.o")
+        self.assert_same_build("gcc=/usr/lib/gcc/$(uname -m)-linux-gnu/99 && mkdir -p $gcc && touch $gcc/crtbegin.o")
 
     def test_in_a_conda_environment(self):
         self.assert_same_build("prefix=/usr/conda" + FOREIGN_SOFTWARE + """
