@@ -17,7 +17,7 @@ macro(holdfast_layer name)
   endif()
 endmacro()
 
-holdfast_layer(foundation base env limits json)
+holdfast_layer(foundation base env limits json kubernetes)
 holdfast_layer(raft)
 holdfast_layer(client client recipes)
 holdfast_layer(storage wal backend mvcc)

@@ -10,7 +10,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
-#include "monitor/value_text.h"
+#include "kubernetes/value_text.h"
 
 namespace holdfast::ctl {
 
@@ -29,10 +29,10 @@ struct DecodeOptions {
   bool decodes = false, shows_secrets = false;
 };
 
-void decode_values(pb::RangeResponse& response, monitor::Secrets secrets) {
+void decode_values(pb::RangeResponse& response, kubernetes::Secrets secrets) {
   constexpr size_t kTextBytesMax = 64 << 20;
   for (auto& pair : *response.mutable_kvs()) {
-    const monitor::DecodedValue decoded = monitor::decode_value(pair.key(), pair.value(), secrets, kTextBytesMax);
+    const kubernetes::DecodedValue decoded = kubernetes::decode_value(pair.key(), pair.value(), secrets, kTextBytesMax);
     pair.set_value(decoded.is_hidden ? "(a secret; --show-secrets prints it)" : decoded.text);
   }
 }
@@ -54,7 +54,7 @@ void get(CommandContext& session, const GetOptions& options, const DecodeOptions
       if (std::string quoted = go_quote(pair.key()); quoted.size() != pair.key().size() + 2)
         pair.set_key(std::move(quoted));
   if (decode.decodes && !options.keys_only)
-    decode_values(response, decode.shows_secrets ? monitor::Secrets::shown : monitor::Secrets::hidden);
+    decode_values(response, decode.shows_secrets ? kubernetes::Secrets::shown : kubernetes::Secrets::hidden);
   const Show show = options.values_only ? Show::value : Show::key_and_value;
   session.print(response, [&] { return simple_text(response, session.options().hex, show); });
 }

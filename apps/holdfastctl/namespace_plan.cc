@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "apps/holdfastctl/kubernetes_object.h"
+#include "kubernetes/kubernetes_object.h"
 
 namespace holdfast::ctl {
 
@@ -18,7 +18,7 @@ bool is_resource(std::string_view key, std::initializer_list<std::string_view> p
 bool is_claim(std::string_view key) { return key.starts_with("persistentvolumeclaims/"); }
 
 // True for objects that controllers replace and delete in normal operation.
-bool is_derived(std::string_view key, const ObjectMeta& meta) {
+bool is_derived(std::string_view key, const kubernetes::ObjectMeta& meta) {
   return is_resource(key, {"leases/", "services/endpoints/"}) ||
          (!meta.owners.empty() &&
           is_resource(key, {"pods/", "replicasets/", "controllerrevisions/", "endpointslices/"}));
@@ -43,10 +43,11 @@ const mvcc::KeyValue* find_object(const StoredObjects& objects, const std::strin
 
 std::string volume_problem(const mvcc::KeyValue* volume, const std::string& claim_uid) {
   if (volume == nullptr) return "was deleted, probably with its data";
-  if (!is_protobuf_object(volume->value)) return "is encrypted or not protobuf, so its binding is unchecked";
-  const VolumeBinding binding = parse_volume(volume->value);
+  if (!kubernetes::is_protobuf_object(volume->value))
+    return "is encrypted or not protobuf, so its binding is unchecked";
+  const kubernetes::VolumeBinding binding = kubernetes::parse_volume(volume->value);
   if (!binding.claim_uid.empty() && binding.claim_uid != claim_uid) return "now belongs to another claim";
-  if (parse_meta(volume->value).is_terminating) return "is being deleted";
+  if (kubernetes::parse_meta(volume->value).is_terminating) return "is being deleted";
   return binding.phase != "Bound" && binding.reclaim_policy != "Retain" ? "may have been erased by its reclaim policy"
                                                                         : "";
 }
@@ -55,12 +56,12 @@ class NamespacePlanner {
  public:
   explicit NamespacePlanner(const NamespaceState& state) : state_(state) {
     for (const auto& [key, pair] : state.past)
-      objects_.push_back({&pair, find_object(state.present, key), parse_meta(pair.value)});
+      objects_.push_back({&pair, find_object(state.present, key), kubernetes::parse_meta(pair.value)});
     std::ranges::stable_sort(objects_, {}, [](const Object& each) { return each.was->create_revision; });
     for (Object& object : objects_) by_uid_[object.meta.uid] = &object;
     for (const auto& [key, pair] : state.present)
       if (key.starts_with(kServicesPrefix))
-        for (const std::string& name : allocations_of(pair.value)) holders_.emplace(name, key);
+        for (const std::string& name : kubernetes::allocations_of(pair.value)) holders_.emplace(name, key);
   }
 
   NamespacePlan run() {
@@ -82,7 +83,7 @@ class NamespacePlanner {
   enum class Fate : uint8_t { unknown, lives, omitted, lost };
   struct Object {
     const mvcc::KeyValue *was, *is;
-    ObjectMeta meta;
+    kubernetes::ObjectMeta meta;
     Fate fate = Fate::unknown;
     int depth = 0;                 // the length of its chain of owners; estimated if they are unknown
     const Object* root = nullptr;  // the end of that chain
@@ -138,7 +139,8 @@ class NamespacePlanner {
       object.fate = Fate::lost;
       if (key != state_.key && !is_derived(key, object.meta) && !is_namespace_default(key))
         plan_.problems[key] = std::move(why);
-    } else if (!is_protobuf_object(object.was->value) && (is_claim(key) || key.starts_with(kServicesPrefix))) {
+    } else if (!kubernetes::is_protobuf_object(object.was->value) &&
+               (is_claim(key) || key.starts_with(kServicesPrefix))) {
       plan_.problems[key] = std::string("it is encrypted or not protobuf, so check its ") +
                             (is_claim(key) ? "volume" : "IP and ports") + " yourself";
     } else if (is_claim(key)) {
@@ -149,7 +151,7 @@ class NamespacePlanner {
   std::string obstacle(const Object& object) const {
     const std::string& key = object.was->key;
     if (object.is != nullptr) {
-      const ObjectMeta now = parse_meta(object.is->value);
+      const kubernetes::ObjectMeta now = kubernetes::parse_meta(object.is->value);
       if (now.is_terminating) return "it is being deleted";
       if (now.uid.empty() || object.meta.uid.empty()) {
         if (object.is->create_revision != object.was->create_revision && object.is->value != object.was->value)
@@ -161,7 +163,7 @@ class NamespacePlanner {
       return "its owners can't be restored, so the garbage collector would delete it";
     }
     if (key.starts_with(kServicesPrefix)) {
-      for (const std::string& name : allocations_of((object.is != nullptr ? object.is : object.was)->value))
+      for (const std::string& name : kubernetes::allocations_of((object.is != nullptr ? object.is : object.was)->value))
         for (auto [holder, end] = holders_.equal_range(name); holder != end; ++holder)
           if (holder->second != key) return "its " + name + " now belongs to " + holder->second;
     } else if (const std::string definition = outside_dependency(key, object.was->value);
@@ -179,7 +181,7 @@ class NamespacePlanner {
     const mvcc::KeyValue* const volume = find_object(state_.present, key);
     if (const std::string why = volume_problem(volume, claim.meta.uid); !why.empty())
       plan_.problems[claim.was->key] = key + " " + why;
-    else if (parse_volume(volume->value).phase != "Bound")
+    else if (kubernetes::parse_volume(volume->value).phase != "Bound")
       plan_.unbound.push_back(claim.was->key);
   }
 
@@ -190,8 +192,8 @@ class NamespacePlanner {
     std::string value = allocator->value;
     for (const Object& object : objects_)
       if (object.fate == Fate::lives && object.was->key.starts_with(kServicesPrefix))
-        for (const uint64_t port : node_ports_of((object.is != nullptr ? object.is : object.was)->value))
-          value = with_node_port(value, port);
+        for (const uint64_t port : kubernetes::node_ports_of((object.is != nullptr ? object.is : object.was)->value))
+          value = kubernetes::with_node_port(value, port);
     if (value != allocator->value)
       writes_.emplace(Order{.rank = Rank::node_ports},
                       UndoWrite{"update", kNodePortsKey, value, {}, allocator->mod_revision, {}, stop});
@@ -212,11 +214,11 @@ class NamespacePlanner {
     Order order{std::max(object.depth - 1, 0), key == state_.key ? Rank::name_space : Rank::other, object.root,
                 object.depth};
     // Before its owner, a claim would be garbage. After it, a StatefulSet would have created an empty one.
-    if (is_claim(key) && is_protobuf_object(object.was->value)) {
+    if (is_claim(key) && kubernetes::is_protobuf_object(object.was->value)) {
       if (object.depth > 0 && object.has_all_owners)
         writes_.emplace(Order{.stage = object.depth},
                         UndoWrite{.action = "adopt", .key = key, .value = put.value, .on_conflict = overwrite});
-      put.value = without_owners(object.was->value);
+      put.value = kubernetes::without_owners(object.was->value);
       order = {.rank = Rank::claim, .root = &object};
     }
     writes_.emplace(order, std::move(put));
@@ -226,15 +228,15 @@ class NamespacePlanner {
   void resume_adoption(const Object& object) {
     const mvcc::KeyValue &was = *object.was, &is = *object.is;
     if (!is_claim(was.key) || !object.has_all_owners || is.create_revision == was.create_revision) return;
-    const std::string value = with_owners_of(is.value, was.value);
-    if (parse_meta(is.value).owners.empty() && !parse_meta(value).owners.empty())
+    const std::string value = kubernetes::with_owners_of(is.value, was.value);
+    if (kubernetes::parse_meta(is.value).owners.empty() && !kubernetes::parse_meta(value).owners.empty())
       writes_.emplace(Order{.stage = object.depth}, UndoWrite{"adopt", was.key, value, {}, is.mod_revision});
   }
 
   const NamespaceState& state_;
   std::vector<Object> objects_;  // in the order of creation, so pointers to them compare by age
   std::map<std::string, Object*> by_uid_;
-  std::multimap<std::string, std::string> holders_;  // the services' keys, by allocations_of()
+  std::multimap<std::string, std::string> holders_;  // the services' keys, by kubernetes::allocations_of()
   std::multimap<Order, UndoWrite> writes_;
   int depth_max_ = 0, unreadable_depth_ = 0;  // among the objects examined so far
   NamespacePlan plan_;
@@ -250,8 +252,8 @@ std::string resource_prefix(std::string_view key) {
 
 std::string outside_dependency(const std::string& key, std::string_view value) {
   if (key.starts_with(kServicesPrefix)) return kNodePortsKey;
-  if (is_claim(key) && !volume_of_claim(value).empty())
-    return "persistentvolumes/" + std::string(volume_of_claim(value));
+  if (is_claim(key) && !kubernetes::volume_of_claim(value).empty())
+    return "persistentvolumes/" + std::string(kubernetes::volume_of_claim(value));
   const size_t slash = key.find('/');
   if (key.find('.') >= slash) return "";
   const std::string plural = key.substr(slash + 1, key.find('/', slash + 1) - slash - 1);
@@ -262,10 +264,10 @@ std::string namespace_refusal(const NamespaceState& state, bool may_merge) {
   const mvcc::KeyValue *was = find_object(state.past, state.key), *is = find_object(state.present, state.key);
   if (was == nullptr) return "the namespace didn't exist then; check --etcd-prefix, or go further back";
   if (is == nullptr || is->value == was->value) return "";
-  const ObjectMeta now = parse_meta(is->value);
+  const kubernetes::ObjectMeta now = kubernetes::parse_meta(is->value);
   if (now.is_terminating)
     return "the namespace is still Terminating, so Kubernetes would delete its objects again; wait until it is gone";
-  if (may_merge || (!now.uid.empty() && now.uid == parse_meta(was->value).uid)) return "";
+  if (may_merge || (!now.uid.empty() && now.uid == kubernetes::parse_meta(was->value).uid)) return "";
   return std::string(now.uid.empty() ? "the namespace is encrypted, and may be Terminating or a newer one"
                                      : "the namespace was created again") +
          "; delete it first, or add --only-deleted to restore only the objects that it lacks";

@@ -7,13 +7,13 @@
 
 #include "apps/holdfastctl/cluster_past.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/kubernetes_object.h"
 #include "apps/holdfastctl/namespace_plan.h"
 #include "apps/holdfastctl/undo_writer.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "client/key_prefix.h"
 #include "fmt/format.h"
+#include "kubernetes/kubernetes_object.h"
 
 namespace holdfast::ctl {
 
@@ -366,7 +366,7 @@ class NamespaceUndo {
   void rewind_deletion(KeysAtRevision& past) {
     for (const std::string key = root_ + state_.key;;) {
       const std::vector<mvcc::KeyValue> found = past.read(key, key + '\0', 1);
-      if (found.empty() || !parse_meta(found[0].value).is_terminating) return;
+      if (found.empty() || !kubernetes::parse_meta(found[0].value).is_terminating) return;
       write(fmt::format("The namespace was already Terminating at revision {}.\n", found[0].mod_revision.value));
       past.move_to({.revision = Revision(found[0].mod_revision.value - 1)}, options_);
     }

@@ -1,14 +1,14 @@
 // Decodes a stored value as the console, `holdfastctl undo` and the client library do, or parses the rules for
 // prefixes. The first byte selects the parser.
-#include "apps/holdfastctl/kubernetes_object.h"
 #include "base/check.h"
 #include "base/kubernetes_magic.h"
 #include "base/text.h"
 #include "base/wire.h"
 #include "client/async_naming.h"
 #include "fmt/format.h"
+#include "kubernetes/kubernetes_object.h"
+#include "kubernetes/value_text.h"
 #include "limits/prefix_rules.h"
-#include "monitor/value_text.h"
 
 namespace {
 
@@ -35,7 +35,7 @@ std::string with_lengths(std::string_view bytes) {
 }
 
 void check_text(std::string_view value) {
-  const monitor::DecodedValue decoded = monitor::decode_value("", value, monitor::Secrets::hidden, 1000);
+  const kubernetes::DecodedValue decoded = kubernetes::decode_value("", value, kubernetes::Secrets::hidden, 1000);
   CHECK(decoded.text.size() < 1100 && (decoded.kind != "v1 Secret" || decoded.text.empty()));
   for (std::string_view text : {std::string_view(decoded.kind), {decoded.text}})
     for (; !text.empty(); text.remove_prefix(utf8_length(text)))
@@ -45,16 +45,16 @@ void check_text(std::string_view value) {
 void check_object(std::string_view value) {
   limits::classify_put(1, 100'000, value);
   limits::classify_put(100, 100, value);
-  const ctl::ObjectMeta meta = ctl::parse_meta(value);
-  if (!ctl::is_protobuf_object(value)) return;
-  const std::string orphan = ctl::without_owners(value);
-  CHECK(ctl::parse_meta(orphan).owners.empty());
-  const ctl::ObjectMeta adopted = ctl::parse_meta(ctl::with_owners_of(orphan, value));
+  const kubernetes::ObjectMeta meta = kubernetes::parse_meta(value);
+  if (!kubernetes::is_protobuf_object(value)) return;
+  const std::string orphan = kubernetes::without_owners(value);
+  CHECK(kubernetes::parse_meta(orphan).owners.empty());
+  const kubernetes::ObjectMeta adopted = kubernetes::parse_meta(kubernetes::with_owners_of(orphan, value));
   CHECK(adopted.uid == meta.uid && adopted.owners.size() >= meta.owners.size());
-  ctl::volume_of_claim(value);
-  ctl::parse_volume(value);
-  ctl::allocations_of(value);
-  ctl::with_node_port(value, 30080);
+  kubernetes::volume_of_claim(value);
+  kubernetes::parse_volume(value);
+  kubernetes::allocations_of(value);
+  kubernetes::with_node_port(value, 30080);
 }
 
 void check_rules(std::string_view text) {

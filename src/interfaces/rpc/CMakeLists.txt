@@ -3,4 +3,4 @@ holdfast_library(rpc
           json_mapping.cc key_audit.cc kv_service.cc leader_monitor.cc lease_service.cc lock_service.cc maintenance_service.cc
           monitor_service.cc replies.cc watch_service.cc
   DEPENDS base env limits json auth membership mvcc watch api apply client cluster consensus server jobs net http grpc
-          client_grpc monitor proto)
+          client_grpc kubernetes monitor proto)

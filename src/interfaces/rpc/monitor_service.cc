@@ -6,10 +6,10 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "cluster/membership_plan.h"
+#include "kubernetes/value_text.h"
 #include "membership/cluster.h"
 #include "monitor.pb.h"
 #include "monitor/usage_messages.h"
-#include "monitor/value_text.h"
 
 namespace holdfast::rpc {
 
@@ -74,9 +74,9 @@ void export_row(const monitor::Traffic::Row& row, const std::string& by, env::Me
 
 absl::StatusOr<holdfastpb::DecodeResponse> handle_decode(const holdfastpb::DecodeRequest& request, limits::StopToken&) {
   constexpr size_t kTextBytesMax = 256 << 10;
-  monitor::DecodedValue decoded = monitor::decode_value(
-      request.key(), request.value(), request.shows_secrets() ? monitor::Secrets::shown : monitor::Secrets::hidden,
-      kTextBytesMax);
+  kubernetes::DecodedValue decoded = kubernetes::decode_value(
+      request.key(), request.value(),
+      request.shows_secrets() ? kubernetes::Secrets::shown : kubernetes::Secrets::hidden, kTextBytesMax);
   holdfastpb::DecodeResponse response;
   response.set_format(decoded.format);
   response.set_kind(decoded.kind);

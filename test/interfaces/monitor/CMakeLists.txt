@@ -1,3 +1,3 @@
 holdfast_test(monitor_test
-  SOURCES traffic_test.cc value_text_test.cc
+  SOURCES traffic_test.cc
   DEPENDS monitor)

@@ -1,4 +1,4 @@
-#include "apps/holdfastctl/kubernetes_object.h"
+#include "kubernetes/kubernetes_object.h"
 
 #include <charconv>
 #include <span>
@@ -8,7 +8,7 @@
 #include "base/wire.h"
 #include "json/reader.h"
 
-namespace holdfast::ctl {
+namespace holdfast::kubernetes {
 
 namespace {
 
@@ -131,4 +131,4 @@ std::string with_node_port(std::string_view allocation, uint64_t port) {
   return replace_at(allocation, kBitmapPath, {wire::Field{.bytes = bitmap}});
 }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::kubernetes

@@ -6,7 +6,7 @@
 #include <string_view>
 #include <vector>
 
-namespace holdfast::ctl {
+namespace holdfast::kubernetes {
 
 struct ObjectMeta {
   std::string uid;                  // empty if the value is neither protobuf nor JSON, for example encrypted
@@ -32,4 +32,4 @@ std::vector<std::string> allocations_of(std::string_view service);
 // Marks `port` as used in kube-apiserver's RangeAllocation.
 std::string with_node_port(std::string_view allocation, uint64_t port);
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::kubernetes

@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-namespace holdfast::monitor {
+namespace holdfast::kubernetes {
 
 struct DecodedValue {
   std::string format;      // "text", "binary", "JSON", "protobuf", "CBOR" or "encrypted"
@@ -20,4 +20,4 @@ enum class Secrets : uint8_t { hidden, shown };
 // Text that exceeds `text_bytes_max` is truncated and marked as such.
 DecodedValue decode_value(std::string_view key, std::string_view value, Secrets secrets, size_t text_bytes_max);
 
-}  // namespace holdfast::monitor
+}  // namespace holdfast::kubernetes

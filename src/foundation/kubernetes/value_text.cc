@@ -1,4 +1,4 @@
-#include "monitor/value_text.h"
+#include "kubernetes/value_text.h"
 
 #include <algorithm>
 #include <bit>
@@ -13,7 +13,7 @@
 #include "json/reader.h"
 #include "json/scanner.h"
 
-namespace holdfast::monitor {
+namespace holdfast::kubernetes {
 
 namespace {
 
@@ -335,4 +335,4 @@ DecodedValue decode_value(std::string_view key, std::string_view value, Secrets 
   return decoded;
 }
 
-}  // namespace holdfast::monitor
+}  // namespace holdfast::kubernetes

@@ -1,10 +1,10 @@
-#include "monitor/value_text.h"
+#include "kubernetes/value_text.h"
 
 #include "absl/strings/escaping.h"
 #include "base/wire.h"
 #include "gtest/gtest.h"
 
-namespace holdfast::monitor {
+namespace holdfast::kubernetes {
 namespace {
 
 std::string bytes_field(uint32_t number, std::string_view bytes) {
@@ -82,4 +82,4 @@ TEST(ValueText, SecretsAreHiddenInEachFormat) {
 }
 
 }  // namespace
-}  // namespace holdfast::monitor
+}  // namespace holdfast::kubernetes
