@@ -4,37 +4,11 @@
 #include <utility>
 
 #include "kubernetes/kubernetes_object.h"
+#include "kubernetes/object_keys.h"
 
 namespace holdfast::ctl {
 
 namespace {
-
-constexpr char kNodePortsKey[] = "ranges/servicenodeports";
-
-bool is_resource(std::string_view key, std::initializer_list<std::string_view> prefixes) {
-  return std::ranges::count(prefixes, resource_prefix(key)) != 0;
-}
-
-bool is_claim(std::string_view key) { return key.starts_with("persistentvolumeclaims/"); }
-
-// True for objects that controllers replace and delete in normal operation.
-bool is_derived(std::string_view key, const kubernetes::ObjectMeta& meta) {
-  return is_resource(key, {"leases/", "services/endpoints/"}) ||
-         (!meta.owners.empty() &&
-          is_resource(key, {"pods/", "replicasets/", "controllerrevisions/", "endpointslices/"}));
-}
-
-// True for objects that controllers add to every namespace.
-bool is_namespace_default(std::string_view key) {
-  return (key.starts_with("serviceaccounts/") && key.ends_with("/default")) ||
-         (key.starts_with("configmaps/") && key.ends_with("/kube-root-ca.crt"));
-}
-
-// An old pod would claim an IP address and containers that no longer exist.
-bool is_recreated_by(std::string_view key, std::string_view owner) {
-  return key.starts_with("pods/") &&
-         is_resource(owner, {"replicasets/", "statefulsets/", "daemonsets/", "controllers/"});
-}
 
 const mvcc::KeyValue* find_object(const StoredObjects& objects, const std::string& key) {
   const auto found = objects.find(key);
@@ -60,7 +34,7 @@ class NamespacePlanner {
     std::ranges::stable_sort(objects_, {}, [](const Object& each) { return each.was->create_revision; });
     for (Object& object : objects_) by_uid_[object.meta.uid] = &object;
     for (const auto& [key, pair] : state.present)
-      if (key.starts_with(kServicesPrefix))
+      if (kubernetes::is_service(key))
         for (const std::string& name : kubernetes::allocations_of(pair.value)) holders_.emplace(name, key);
   }
 
@@ -115,13 +89,14 @@ class NamespacePlanner {
       examine(*owner);
       object.has_all_owners &= owner->fate == Fate::lives && owner->has_all_owners;
       object.lost_owners += owner->fate == Fate::lost;
-      if (is_recreated_by(key, owner->was->key) || (owner->fate == Fate::omitted && !is_claim(key)))
+      if (kubernetes::is_recreated_by(key, owner->was->key) ||
+          (owner->fate == Fate::omitted && !kubernetes::is_claim(key)))
         object.fate = Fate::omitted;
       object.root = object.depth == 0 ? owner->root : std::max(object.root, owner->root);
       object.depth = std::max(object.depth, owner->depth + 1);
     }
     object.depth = std::max(object.depth, depth_min);
-    if (object.fate == Fate::lives && !is_claim(key)) depth_max_ = std::max(depth_max_, object.depth);
+    if (object.fate == Fate::lives && !kubernetes::is_claim(key)) depth_max_ = std::max(depth_max_, object.depth);
   }
 
   void examine(Object& object) {
@@ -131,19 +106,19 @@ class NamespacePlanner {
     examine_owners(object);
     if (object.fate == Fate::omitted) {
       if (object.is == nullptr) plan_.omitted.push_back(key);
-      if (is_claim(key))
+      if (kubernetes::is_claim(key))
         plan_.problems[key] =
             "it was already Terminating, so its workload may get an empty volume; try --to-revision=" +
             std::to_string(object.was->mod_revision.value - 1);
     } else if (std::string why = obstacle(object); !why.empty()) {
       object.fate = Fate::lost;
-      if (key != state_.key && !is_derived(key, object.meta) && !is_namespace_default(key))
+      if (key != state_.key && !kubernetes::is_derived(key, object.meta) && !kubernetes::is_namespace_default(key))
         plan_.problems[key] = std::move(why);
     } else if (!kubernetes::is_protobuf_object(object.was->value) &&
-               (is_claim(key) || key.starts_with(kServicesPrefix))) {
+               (kubernetes::is_claim(key) || kubernetes::is_service(key))) {
       plan_.problems[key] = std::string("it is encrypted or not protobuf, so check its ") +
-                            (is_claim(key) ? "volume" : "IP and ports") + " yourself";
-    } else if (is_claim(key)) {
+                            (kubernetes::is_claim(key) ? "volume" : "IP and ports") + " yourself";
+    } else if (kubernetes::is_claim(key)) {
       check_volume(object);
     }
   }
@@ -159,15 +134,16 @@ class NamespacePlanner {
       } else if (now.uid != object.meta.uid) {
         return "a newer object has its name";
       }
-    } else if (!is_claim(key) && object.lost_owners > 0 && object.lost_owners == object.meta.owners.size()) {
+    } else if (!kubernetes::is_claim(key) && object.lost_owners > 0 &&
+               object.lost_owners == object.meta.owners.size()) {
       return "its owners can't be restored, so the garbage collector would delete it";
     }
-    if (key.starts_with(kServicesPrefix)) {
+    if (kubernetes::is_service(key)) {
       for (const std::string& name : kubernetes::allocations_of((object.is != nullptr ? object.is : object.was)->value))
         for (auto [holder, end] = holders_.equal_range(name); holder != end; ++holder)
           if (holder->second != key) return "its " + name + " now belongs to " + holder->second;
-    } else if (const std::string definition = outside_dependency(key, object.was->value);
-               !is_claim(key) && !definition.empty()) {
+    } else if (const std::string definition = kubernetes::outside_dependency(key, object.was->value);
+               !kubernetes::is_claim(key) && !definition.empty()) {
       if (object.is == nullptr && !state_.present.contains(definition)) return "first restore " + definition;
     }
     return "";
@@ -176,7 +152,7 @@ class NamespacePlanner {
   // A Released volume still has its claim's UID, so Kubernetes binds it again. A claim whose volume is gone is restored
   // too, or its workload would start on a new, empty volume.
   void check_volume(const Object& claim) {
-    const std::string key = outside_dependency(claim.was->key, claim.was->value);
+    const std::string key = kubernetes::outside_dependency(claim.was->key, claim.was->value);
     if (key.empty()) return;
     const mvcc::KeyValue* const volume = find_object(state_.present, key);
     if (const std::string why = volume_problem(volume, claim.meta.uid); !why.empty())
@@ -187,34 +163,34 @@ class NamespacePlanner {
 
   // kube-apiserver repairs its allocator only every three minutes, and would hand the ports out again until then.
   void reserve_node_ports() {
-    const mvcc::KeyValue* const allocator = find_object(state_.present, kNodePortsKey);
+    const mvcc::KeyValue* const allocator = find_object(state_.present, kubernetes::kNodePortsKey);
     if (allocator == nullptr) return;
     std::string value = allocator->value;
     for (const Object& object : objects_)
-      if (object.fate == Fate::lives && object.was->key.starts_with(kServicesPrefix))
+      if (object.fate == Fate::lives && kubernetes::is_service(object.was->key))
         for (const uint64_t port : kubernetes::node_ports_of((object.is != nullptr ? object.is : object.was)->value))
           value = kubernetes::with_node_port(value, port);
     if (value != allocator->value)
       writes_.emplace(Order{.rank = Rank::node_ports},
-                      UndoWrite{"update", kNodePortsKey, value, {}, allocator->mod_revision, {}, stop});
+                      UndoWrite{"update", kubernetes::kNodePortsKey, value, {}, allocator->mod_revision, {}, stop});
   }
 
   void restore(const Object& object) {
     const std::string& key = object.was->key;
     UndoWrite put{"restore", key, object.was->value};
     // In a namespace that didn't exist a moment ago, any other object is a controller's blank substitute.
-    put.on_conflict = key == state_.key                      ? stop
-                      : is_derived(key, object.meta)         ? ignore
-                      : !state_.present.contains(state_.key) ? overwrite
-                      : is_namespace_default(key)            ? ignore
-                                                             : report;
+    put.on_conflict = key == state_.key                          ? stop
+                      : kubernetes::is_derived(key, object.meta) ? ignore
+                      : !state_.present.contains(state_.key)     ? overwrite
+                      : kubernetes::is_namespace_default(key)    ? ignore
+                                                                 : report;
     plan_.unreadable += object.meta.uid.empty();
     // If the garbage collector sees an object before its owner, it examines the owner. It then deletes that owner if it
     // remembers the deletion of the owner's owner. So from the third generation on, each has a stage of its own.
     Order order{std::max(object.depth - 1, 0), key == state_.key ? Rank::name_space : Rank::other, object.root,
                 object.depth};
     // Before its owner, a claim would be garbage. After it, a StatefulSet would have created an empty one.
-    if (is_claim(key) && kubernetes::is_protobuf_object(object.was->value)) {
+    if (kubernetes::is_claim(key) && kubernetes::is_protobuf_object(object.was->value)) {
       if (object.depth > 0 && object.has_all_owners)
         writes_.emplace(Order{.stage = object.depth},
                         UndoWrite{.action = "adopt", .key = key, .value = put.value, .on_conflict = overwrite});
@@ -227,7 +203,7 @@ class NamespacePlanner {
   // An earlier run may have restored a claim, but not its owner references.
   void resume_adoption(const Object& object) {
     const mvcc::KeyValue &was = *object.was, &is = *object.is;
-    if (!is_claim(was.key) || !object.has_all_owners || is.create_revision == was.create_revision) return;
+    if (!kubernetes::is_claim(was.key) || !object.has_all_owners || is.create_revision == was.create_revision) return;
     const std::string value = kubernetes::with_owners_of(is.value, was.value);
     if (kubernetes::parse_meta(is.value).owners.empty() && !kubernetes::parse_meta(value).owners.empty())
       writes_.emplace(Order{.stage = object.depth}, UndoWrite{"adopt", was.key, value, {}, is.mod_revision});
@@ -243,22 +219,6 @@ class NamespacePlanner {
 };
 
 }  // namespace
-
-std::string resource_prefix(std::string_view key) {
-  size_t slash = key.find('/');
-  if (key.find('.') < slash || key.starts_with("services/")) slash = key.find('/', slash + 1);
-  return slash == std::string_view::npos ? "" : std::string(key.substr(0, slash + 1));
-}
-
-std::string outside_dependency(const std::string& key, std::string_view value) {
-  if (key.starts_with(kServicesPrefix)) return kNodePortsKey;
-  if (is_claim(key) && !kubernetes::volume_of_claim(value).empty())
-    return "persistentvolumes/" + std::string(kubernetes::volume_of_claim(value));
-  const size_t slash = key.find('/');
-  if (key.find('.') >= slash) return "";
-  const std::string plural = key.substr(slash + 1, key.find('/', slash + 1) - slash - 1);
-  return "apiextensions.k8s.io/customresourcedefinitions/" + plural + "." + key.substr(0, slash);
-}
 
 std::string namespace_refusal(const NamespaceState& state, bool may_merge) {
   const mvcc::KeyValue *was = find_object(state.past, state.key), *is = find_object(state.present, state.key);

@@ -11,20 +11,13 @@
 
 namespace holdfast::ctl {
 
-// Returns the prefix of all objects of the key's resource, which the namespace follows: "pods/", "services/specs/" or
-// "example.com/cakes/". Empty if the key is no object.
-std::string resource_prefix(std::string_view key);
-
 using StoredObjects = std::map<std::string, mvcc::KeyValue>;
 struct NamespaceState {
   std::string key;     // of the Namespace object
   StoredObjects past;  // that object, and all in the namespace
-  // The same keys, their outside_dependency(), and the services of all namespaces.
+  // The same keys, their kubernetes::outside_dependency(), and the services of all namespaces.
   StoredObjects present = {};
 };
-inline constexpr char kServicesPrefix[] = "services/specs/";
-// Returns the key of a claim's volume, a custom resource's definition or a service's port allocator, or "".
-std::string outside_dependency(const std::string& key, std::string_view value);
 
 // Returns why nothing may be written, or "". `may_merge` accepts a newer namespace of the same name.
 std::string namespace_refusal(const NamespaceState& state, bool may_merge);

@@ -14,6 +14,7 @@
 #include "client/key_prefix.h"
 #include "fmt/format.h"
 #include "kubernetes/kubernetes_object.h"
+#include "kubernetes/object_keys.h"
 
 namespace holdfast::ctl {
 
@@ -46,7 +47,7 @@ struct KeySelection {
 struct UndoOptions {
   utl::BackupAccess backup;
   KeySelection selection;
-  std::string name_space, root = "/registry";
+  std::string name_space, root = kubernetes::kDefaultEtcdPrefix;
   bool yes = false, dry_run = false, only_deleted = false, deletes_new = false, detaches = false, cluster = false;
 
   void check() const {
@@ -328,7 +329,7 @@ class NamespaceUndo {
       : session_(session),
         options_(options),
         root_(options.root + (options.root.ends_with('/') ? "" : "/")),
-        state_{"namespaces/" + options.name_space, {}} {}
+        state_{kubernetes::kNamespacesPrefix + options.name_space, {}} {}
 
   void run() {
     const std::string resume_flags = read_past();
@@ -382,13 +383,13 @@ class NamespaceUndo {
     for (std::string from = root_;;) {
       const std::vector<mvcc::KeyValue> next = past.read(from, client::prefix_end(root_), 1);
       if (next.empty()) break;
-      const std::string resource = resource_prefix(next[0].key.substr(root_.size()));
+      const std::string resource = kubernetes::resource_prefix(next[0].key.substr(root_.size()));
       if (!resource.empty()) names_.insert(resource + options_.name_space + '/');
       from = resource.empty() ? next[0].key + '\0' : client::prefix_end(root_ + resource);
     }
     for (const std::string& name : names_) load(past, name, state_.past);
-    names_.insert(kServicesPrefix);
-    for (const auto& [key, pair] : state_.past) names_.insert(outside_dependency(key, pair.value));
+    names_.insert(kubernetes::kServicesPrefix);
+    for (const auto& [key, pair] : state_.past) names_.insert(kubernetes::outside_dependency(key, pair.value));
     names_.erase("");
     return resume_flags;
   }
