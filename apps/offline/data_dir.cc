@@ -11,7 +11,6 @@
 #include <set>
 
 #include "absl/cleanup/cleanup.h"
-#include "apps/offline/file_owners.h"
 #include "backend/backend.h"
 #include "backend/bbolt/bbolt_writer.h"
 #include "backend/lmdb/lmdb_engine.h"
@@ -27,6 +26,7 @@
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
 #include "membership/version.h"
+#include "os/file_owners.h"
 #include "startup/data_repair.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"

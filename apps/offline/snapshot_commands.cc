@@ -11,7 +11,6 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "apply/database_check.h"
-#include "apps/offline/file_owners.h"
 #include "backend/lmdb/lmdb_engine.h"
 #include "base/check.h"
 #include "base/crc32c.h"
@@ -25,6 +24,7 @@
 #include "mvcc/key_value.h"
 #include "mvcc/store.h"
 #include "net/system_name_resolver.h"
+#include "os/file_owners.h"
 #include "recovery/new_cluster.h"
 #include "startup/cluster_finder.h"
 

@@ -1,4 +1,4 @@
-#include "apps/offline/file_owners.h"
+#include "os/file_owners.h"
 
 #include <fcntl.h>
 #include <unistd.h>
