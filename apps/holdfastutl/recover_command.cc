@@ -16,7 +16,6 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
-#include "os/file_owners.h"
 #include "recovery/new_cluster.h"
 #include "recovery/salvage.h"
 #include "wal/replay.h"
@@ -344,7 +343,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   refuse_hidden_directories(directories);
   cluster::MemberConfig config{.data_dir = options.data_dir + "/" + kUnfinished};
   const bool existed = value_of(console.files.exists(options.data_dir));
-  const FileOwners owners({.path = options.data_dir});
+  const auto owners = console.host.preserve_owners(DataDir{.path = options.data_dir}.directories());
   const absl::Cleanup clean_up = [&] {
     warn_if_not_removed(console.files.remove_all(config.data_dir));
     if (!existed) console.files.remove(options.data_dir).IgnoreError();  // only if it is empty

@@ -73,13 +73,6 @@ class BackupAccess {
   std::unique_ptr<backup::ObjectStore> store_;
 };
 
-// Returns the value, or throws cli::Exit with the error.
-template <class T>
-T expect_value(absl::StatusOr<T> value) {
-  expect(value.status());
-  return *std::move(value);
-}
-
 // Returns the function of a command that has only flags.
 std::function<void(const cli::Arguments&)> without_arguments(std::function<void()> run);
 

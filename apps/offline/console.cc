@@ -1,8 +1,11 @@
 #include "apps/offline/console.h"
 
+#include <poll.h>
+
 #include <cstdio>
 #include <utility>
 
+#include "base/advice.h"
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/text.h"
@@ -63,13 +66,30 @@ std::string render(Format format, const std::vector<Value>& values) {
 void expect(const absl::Status& status) {
   if (status.ok()) return;
   const int code = absl::IsInvalidArgument(status) ? cli::kExitBadArguments : cli::kExitError;
-  throw cli::Exit{code, std::string(message(status)), ""};
+  throw cli::Exit{code, std::string(message(status)), advice_in(status)};
 }
 
 void Warnings::write(LogLevel, std::string_view text, const std::vector<LogField>& fields, const char*, int) {
   std::string line(text);
   for (const LogField& field : fields) line += fmt::format(" {}={}", field.name, field.json);
   fmt::print(stderr, "{}\n", line);
+}
+
+void StandardDialog::print(std::string_view text) { fmt::print("{}", text); }
+
+void StandardDialog::note(std::string_view text) { fmt::print(stderr, "{}", text); }
+
+absl::Status StandardDialog::confirm(std::string_view question) {
+  try {
+    cli::confirm(question);
+    return absl::OkStatus();
+  } catch (const cli::Exit& refusal) {
+    return with_advice(absl::CancelledError(refusal.error), refusal.advice);
+  }
+}
+
+void StandardDialog::pause(env::Duration duration) {
+  poll(nullptr, 0, static_cast<int>(duration / std::chrono::milliseconds(1)));
 }
 
 void warn_if_not_removed(const absl::Status& status) {

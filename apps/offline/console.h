@@ -8,9 +8,11 @@
 #include <vector>
 
 #include "base/log.h"
+#include "env/dialog.h"
 #include "env/metrics.h"
 #include "env/process.h"
 #include "os/posix_file_system.h"
+#include "os/posix_host_files.h"
 #include "os/system.h"
 #include "wal/wal.h"
 
@@ -40,6 +42,13 @@ std::string render(Format format, const std::vector<Value>& values);
 // Exits if the status is an error, by throwing cli::Exit.
 void expect(const absl::Status& status);
 
+// Returns the value, or throws cli::Exit with the error.
+template <class T>
+T expect_value(absl::StatusOr<T> value) {
+  expect(value.status());
+  return *std::move(value);
+}
+
 // Returns the only argument, or exits.
 const std::string& only_file(const std::vector<std::string>& arguments, std::string_view command);
 
@@ -51,6 +60,15 @@ class Warnings : public Logger {
   bool enabled(LogLevel level) const override { return level >= LogLevel::warn; }
 };
 
+// Talks to the operator through the standard streams.
+class StandardDialog : public env::Dialog {
+ public:
+  void print(std::string_view text) override;
+  void note(std::string_view text) override;
+  absl::Status confirm(std::string_view question) override;
+  void pause(env::Duration duration) override;
+};
+
 // Environment of the commands: real files and clock, and a logger that prints only warnings and errors to stderr.
 struct Console {
   os::PosixFileSystem files;
@@ -58,6 +76,8 @@ struct Console {
   Warnings log;
   os::ProcessExit process{log};
   env::NullMetrics metrics;
+  os::PosixHostFiles host{log};
+  StandardDialog dialog;
   // How long to wait for a running member to release its data directory; 0: no limit (UTL-01).
   env::Duration lock_timeout = std::chrono::seconds(10);
   wal::WalEnvironment wal_environment() { return {files, clock, log, metrics}; }

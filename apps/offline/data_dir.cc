@@ -26,7 +26,6 @@
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
 #include "membership/version.h"
-#include "os/file_owners.h"
 #include "startup/data_repair.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"
@@ -344,7 +343,7 @@ cluster::OpenBackendFile backend_reader(Console& console) {
 }
 
 absl::Status defragment(Console& console, const DataDir& dir) {
-  const FileOwners owners(dir);
+  const auto owners = console.host.preserve_owners(dir.directories());
   const auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
   if (!database->etcd_log) RETURN_IF_ERROR(datadir::store_data_format(console.files, dir.paths()));
@@ -360,7 +359,7 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
   const auto target = parse_target_version(options);
   if (!target.ok()) return target.status();
   RETURN_IF_ERROR(datadir::check_same_cluster(console.wal_environment(), dir.paths()));
-  const FileOwners owners(dir);
+  const auto owners = console.host.preserve_owners(dir.directories());
   auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
   RETURN_IF_ERROR(check_may_vote(console.files, dir.paths()));

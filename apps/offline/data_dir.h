@@ -18,6 +18,7 @@ struct DataDir {
   std::string path;     // --data-dir
   std::string wal_dir;  // --wal-dir; empty: inside `path`
   cluster::MemberConfig paths() const { return {.data_dir = path, .wal_dir = wal_dir}; }
+  std::vector<std::string> directories() const { return {path, paths().snap_dir(), paths().wal_path()}; }
 };
 
 // Opens a snapshot, or the database of etcd or Holdfast, for reading. If `path` names a file `db` that doesn't exist,

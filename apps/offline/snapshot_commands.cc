@@ -24,7 +24,6 @@
 #include "mvcc/key_value.h"
 #include "mvcc/store.h"
 #include "net/system_name_resolver.h"
-#include "os/file_owners.h"
 #include "recovery/new_cluster.h"
 #include "startup/cluster_finder.h"
 
@@ -349,7 +348,7 @@ absl::Status create_data_directory(Console& console, const RestoreOptions& optio
   RETURN_IF_ERROR(check_target(console, *config));
   std::vector<std::string> created{config->wal_path(), config->snap_dir(), config->member_dir()};
   std::erase_if(created, [&](const std::string& path) { return console.files.exists(path).value_or(true); });
-  const FileOwners owners(options.dir);
+  const auto owners = console.host.preserve_owners(options.dir.directories());
   absl::Cleanup undo = [&] { undo_restore(console.files, *config, created); };
   RETURN_IF_ERROR(write(*config));
   std::move(undo).Cancel();

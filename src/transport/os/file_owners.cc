@@ -7,15 +7,15 @@
 
 #include "fmt/format.h"
 
-namespace holdfast::utl {
+namespace holdfast::os {
 
 namespace {
 constexpr int kLevels = 3;  // member/snap/db
 std::string path_of(int descriptor) { return fmt::format("/proc/self/fd/{}", descriptor); }
 }  // namespace
 
-FileOwners::FileOwners(const DataDir& dir) {
-  for (const std::string& path : {dir.path, dir.paths().snap_dir(), dir.paths().wal_path()})
+FileOwners::FileOwners(const std::vector<std::string>& directories, Logger& log) : log_(log) {
+  for (const std::string& path : directories)
     if (const int directory = open(path.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC); directory >= 0)
       directories_.push_back(directory);
   for (const int directory : directories_)
@@ -33,7 +33,7 @@ FileOwners::~FileOwners() {
     if ((replaces && chmod(path_of(descriptor).c_str(), model.st_mode & 0666) != 0) ||
         (geteuid() == 0 && file.st_uid == 0 &&
          fchownat(descriptor, "", model.st_uid, model.st_gid, AT_EMPTY_PATH) != 0))
-      fmt::print(stderr, "failed to restore the owner and mode of {}\n", std::get<std::string>(place));
+      log_.warn(fmt::format("failed to restore the owner and mode of {}", std::get<std::string>(place)));
   };
   for (const int directory : directories_) {
     for_each_file(directory, kLevels, restore);
@@ -58,4 +58,4 @@ void FileOwners::for_each_file(int directory, int levels, Visitor visit) {
   }
 }
 
-}  // namespace holdfast::utl
+}  // namespace holdfast::os

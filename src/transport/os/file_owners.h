@@ -10,17 +10,18 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
-#include "apps/offline/data_dir.h"
+#include "base/log.h"
+#include "env/host_files.h"
 
-namespace holdfast::utl {
+namespace holdfast::os {
 
 // The destructor gives each replaced file its previous owner and mode, and each new file the owner of its directory. It
 // follows no symlink created in the meantime, because the member's Unix user may be untrusted.
-class FileOwners {
+class FileOwners final : public env::HostFiles::OwnerGuard {
  public:
-  explicit FileOwners(const DataDir& dir);
+  FileOwners(const std::vector<std::string>& directories, Logger& log);
   FileOwners(const FileOwners&) = delete;
-  ~FileOwners();
+  ~FileOwners() override;
 
  private:
   using Place = std::tuple<dev_t, ino_t, std::string>;  // a directory, and a name in it
@@ -28,8 +29,9 @@ class FileOwners {
   using Visitor = absl::FunctionRef<void(const Place&, const struct stat&, const struct stat&, int)>;
   static void for_each_file(int directory, int levels, Visitor visit);
 
+  Logger& log_;
   std::vector<int> directories_;
   std::map<Place, struct stat> before_;
 };
 
-}  // namespace holdfast::utl
+}  // namespace holdfast::os
