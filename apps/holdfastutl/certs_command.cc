@@ -6,10 +6,10 @@
 #include <cctype>
 #include <memory>
 
-#include "apps/holdfastutl/certificate_directory.h"
 #include "base/text.h"
 #include "base/url.h"
 #include "fmt/format.h"
+#include "pki/certificate_directory.h"
 
 namespace holdfast::utl {
 

@@ -1,4 +1,4 @@
-#include "apps/holdfastutl/certificate_directory.h"
+#include "pki/certificate_directory.h"
 
 #include <sys/stat.h>
 #include <unistd.h>
