@@ -1,19 +1,17 @@
 #include "apps/holdfastutl/certs_command.h"
 
-#include <arpa/inet.h>
-
-#include <algorithm>
-#include <cctype>
 #include <memory>
 
 #include "base/text.h"
-#include "base/url.h"
 #include "fmt/format.h"
 #include "pki/certificate_directory.h"
+#include "pki/subject_names.h"
 
 namespace holdfast::utl {
 
 namespace {
+
+using pki::CertificateDirectory;
 
 struct CertsOptions {
   std::string directory = "certs";
@@ -26,55 +24,17 @@ void require(bool condition, std::string error) {
   if (!condition) throw cli::Exit{cli::kExitBadArguments, std::move(error), ""};
 }
 
-// The name is also used as a directory name.
-void check_name(const std::string& name) {
-  constexpr size_t kCommonNameBytesMax = 64;
-  const auto is_plain = [](unsigned char c) { return c > ' ' && c < 0x7f && c != '/'; };
-  require(!name.empty() && name.size() <= kCommonNameBytesMax && name[0] != '.' && std::ranges::all_of(name, is_plain),
-          fmt::format("the name {} must have 1 to 64 ASCII characters, without spaces, slashes and a leading dot",
-                      go_quote(name)));
-}
-
-// Takes a host, with or without the scheme and the port of a URL. Returns it as a certificate has it.
-std::string host_of(const std::string& given) {
-  const Url url = split_url(given);
-  require(url.user.empty() && (url.path.empty() || !url.scheme.empty()),
-          fmt::format("{} isn't a host name or IP address", go_quote(given)));
-  std::string host = ascii_lower(url.hostname());
-  for (const int family : {AF_INET, AF_INET6}) {
-    in6_addr address{};
-    char text[INET6_ADDRSTRLEN];
-    if (inet_pton(family, host.c_str(), &address) != 1) continue;
-    require(!IN6_IS_ADDR_UNSPECIFIED(&address),
-            fmt::format("{} isn't an address at which other machines can reach a member", given));
-    return inet_ntop(family, &address, text, sizeof text);
-  }
-  const std::string_view name = std::string_view(host).substr(host.starts_with("*.") ? 2 : 0);
-  const auto is_plain = [](unsigned char c) { return std::isalnum(c) != 0 || c == '.' || c == '-' || c == '_'; };
-  require(std::ranges::all_of(name, is_plain) && name.find_first_not_of("0123456789.") != std::string_view::npos,
-          fmt::format("{} isn't a host name or IP address", go_quote(given)));
-  return host;
-}
-
 void create(CertificateDirectory dir, const CertsOptions& options) {
   require(!options.members.empty() || !options.clients.empty(), "certs create needs --members or --clients");
-  CertificateDirectory::Members members;
-  for (const std::string& pair : options.members) {
-    const size_t equals = pair.find('=');
-    require(equals != std::string::npos, fmt::format("--members takes NAME=HOST, not {}", go_quote(pair)));
-    check_name(pair.substr(0, equals));
-    std::vector<std::string>& hosts = members[pair.substr(0, equals)];
-    if (const std::string host = host_of(pair.substr(equals + 1)); std::ranges::count(hosts, host) == 0)
-      hosts.push_back(host);
-  }
-  for (const std::string& name : options.clients) check_name(name);
-  dir.create(members, options.clients);
+  const CertificateDirectory::Members members = expect_value(pki::parse_members(options.members));
+  for (const std::string& name : options.clients) expect(pki::check_name(name));
+  expect(dir.create(members, options.clients));
 }
 
 void revoke(CertificateDirectory dir, const cli::Arguments& names, const CertsOptions& options) {
   using enum CertificateDirectory::Revoked;
   require(!names.empty(), "certs revoke needs the name of a member or client, or the path of a certificate");
-  dir.revoke(names, options.only_replaced ? replaced : all);
+  expect(dir.revoke(names, options.only_replaced ? replaced : all));
   fmt::print(
       "Copy each member's directory to it. The revocation takes effect only where --client-crl-file and "
       "--peer-crl-file name revoked.crl.\n"
@@ -87,13 +47,13 @@ void rotate(CertificateDirectory dir, const cli::Arguments& arguments) {
   const std::string step = arguments.size() == 1 ? arguments[0] : "";
   require(step == "trust" || step == "switch" || step == "finish",
           "certs rotate-ca takes one of trust, switch and finish");
-  if (step == "trust") dir.trust_new_authorities();
-  if (step == "switch") dir.switch_authorities();
-  if (step == "finish") dir.drop_old_authorities();
+  if (step == "trust") expect(dir.trust_new_authorities());
+  if (step == "switch") expect(dir.switch_authorities());
+  if (step == "finish") expect(dir.drop_old_authorities());
   fmt::print(
       "Copy the directories of {} to their machines. Any member or client without a directory here will be locked "
       "out.\n",
-      dir.names());
+      expect_value(dir.names()));
   if (step != "switch")
     fmt::print("Restart processes that load their CAs only at startup: most clients, and etcd members.\n");
   if (step != "finish") fmt::print("Only then run `certs rotate-ca {}`.\n", step == "trust" ? "switch" : "finish");
@@ -104,7 +64,9 @@ void rotate(CertificateDirectory dir, const cli::Arguments& arguments) {
 cli::Command certs_command(Console& console) {
   const auto options = std::make_shared<CertsOptions>();
   const auto open = [&console, options] {
-    return CertificateDirectory(console, options->directory, static_cast<int64_t>(options->days));
+    return expect_value(CertificateDirectory::open(
+        {.files = console.files, .host = console.host, .dialog = console.dialog, .clock = console.clock},
+        options->directory, static_cast<int64_t>(options->days)));
   };
   const auto refuse_arguments = [](const cli::Arguments& arguments) {
     if (!arguments.empty()) require(false, fmt::format("unexpected argument {}", go_quote(arguments[0])));
@@ -134,7 +96,7 @@ cli::Command certs_command(Console& console) {
            .summary = "Renew the keys and certificates of the named members and clients (default: all)",
            .run =
                [=](const cli::Arguments& names) {
-                 open().renew(names);
+                 expect(open().renew(names));
                  fmt::print("Copy the directories to their members and clients. Members need no restart.\n");
                }},
           {.usage = "revoke <name|path>...",
@@ -155,7 +117,7 @@ cli::Command certs_command(Console& console) {
            .summary = "Show the certificates and when they expire",
            .run = [=](const cli::Arguments& arguments) {
              refuse_arguments(arguments);
-             open().list();
+             expect(open().list());
            }}}};
 }
 

@@ -64,6 +64,8 @@ class Tidy(unittest.TestCase):
         self.assertEqual(self.rules("dev/sim/x.cc", '#include "os/system.h"'), [])
         self.assertEqual(self.rules("src/member/server/x.cc", '#include "os/system.h"'), ["arrow"])
         self.assertEqual(self.rules("src/interfaces/rpc/x.cc", '#include "http/http.h"'), [])
+        self.assertEqual(self.rules("src/operations/pki/x.cc", '#include "tls/tls.h"'), [])
+        self.assertEqual(self.rules("src/operations/pki/x.cc", '#include "os/system.h"'), ["arrow"])
 
     def test_directory_layout(self):
         self.assertEqual(self.rules("src/raft/deep/x.cc", ""), ["nesting"])

@@ -1,22 +1,18 @@
 #include "pki/certificate_directory.h"
 
-#include <sys/stat.h>
-#include <unistd.h>
-
 #include <algorithm>
-#include <cerrno>
-#include <filesystem>
+#include <charconv>
 #include <set>
 #include <utility>
 
+#include "base/advice.h"
 #include "base/errors.h"
 #include "base/text.h"
-#include "cli/command_tree.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "tls/parsed_certificate.h"
 
-namespace holdfast::utl {
+namespace holdfast::pki {
 
 namespace {
 
@@ -25,81 +21,84 @@ constexpr const char *kIssued = "/ca/issued/", *kRevoked = "/ca/revoked";
 constexpr int64_t kDaySeconds = 24 * 3600, kAuthorityDays = 3650;
 constexpr int64_t kClockSkewSeconds = 3600;  // certificates are backdated by this much
 
-[[noreturn]] void refuse(std::string error, std::string advice = "") {
-  throw cli::Exit{cli::kExitError, std::move(error), std::move(advice)};
-}
-
-// A member may use the file where it is, so the file keeps its owner.
-void write_for_holder(const std::string& path, std::string_view bytes) {
-  struct stat before{};
-  const bool existed = lstat(path.c_str(), &before) == 0;
-  expect(os::write_private_file(path, bytes));
-  if (existed && before.st_uid != geteuid() && lchown(path.c_str(), before.st_uid, before.st_gid) != 0)
-    expect(os::errno_status(errno, "chown", path));
+absl::Status refusal(std::string_view error, std::string_view advice = "") {
+  return with_advice(failed_precondition(error), advice);
 }
 
 std::string day_of(int64_t unix_seconds) { return utc_text(unix_seconds * 1'000'000'000).substr(0, 10); }
 
 }  // namespace
 
-CertificateDirectory::CertificateDirectory(Console& console, std::string path, int64_t days)
-    : console_(console), path_(std::move(path)), now_(console.clock.unix_nanoseconds() / 1'000'000'000), days_(days) {
-  load_authorities();
+CertificateDirectory::CertificateDirectory(const Parts& parts, std::string path, int64_t days)
+    : parts_(parts), path_(std::move(path)), now_(parts.clock.unix_nanoseconds() / 1'000'000'000), days_(days) {}
+
+absl::StatusOr<CertificateDirectory> CertificateDirectory::open(const Parts& parts, std::string path, int64_t days) {
+  CertificateDirectory directory(parts, std::move(path), days);
+  RETURN_IF_ERROR(directory.load_authorities());
+  return directory;
 }
 
-std::string CertificateDirectory::read(const std::string& path) {
+absl::StatusOr<std::string> CertificateDirectory::read(const std::string& path) {
   constexpr uint64_t kFileBytesMax = 1 << 20;
-  auto text = env::read_file(console_.files, path, kFileBytesMax);
-  expect(text.status());
-  return *std::move(text);
+  return env::read_file(parts_.files, path, kFileBytesMax);
 }
 
-tls::CertificateContent CertificateDirectory::content_of(const std::string& path) {
-  auto content = tls::read_certificate(read(path));
-  if (!content.ok()) refuse(fmt::format("{}: {}", path, message(content.status())));
-  return *std::move(content);
+// A member may use the file where it is, so the file keeps its owner.
+absl::Status CertificateDirectory::write_for_holder(const std::string& path, std::string_view bytes) {
+  return parts_.host.write_private(path, bytes, env::HostFiles::Owner::unchanged);
 }
 
-void CertificateDirectory::load_authorities() {
-  const auto names = console_.files.list(path_ + "/ca");
-  if (!absl::IsNotFound(names.status())) expect(names.status());
+absl::StatusOr<tls::CertificateContent> CertificateDirectory::content_of(const std::string& path) {
+  ASSIGN_OR_RETURN(const std::string text, read(path));
+  auto content = tls::read_certificate(text);
+  if (!content.ok()) return refusal(fmt::format("{}: {}", path, message(content.status())));
+  return content;
+}
+
+absl::Status CertificateDirectory::load_authorities() {
+  ASSIGN_OR_RETURN(const auto names, names_in("/ca"));
   for (const std::string kind : kKinds) {
     std::vector<Authority>& found = authorities_[kind] = {};
-    for (const std::string& name : names.value_or(std::vector<std::string>())) {
+    for (const std::string& name : names) {
       if (!name.starts_with(kind + "-") || !name.ends_with(".pem")) continue;
-      const auto generation = cli::parse_int(name.substr(kind.size() + 1, name.size() - kind.size() - 5), 10);
-      if (!generation.ok()) continue;
-      const std::string path = path_ + "/ca/" + name, text = read(path);
+      int64_t generation = 0;
+      const char* const end = &name[name.size() - 4];
+      if (std::from_chars(&name[kind.size() + 1], end, generation) != std::from_chars_result{end, {}}) continue;
+      const std::string path = path_ + "/ca/" + name;
+      ASSIGN_OR_RETURN(const std::string text, read(path));
       // The certificate is distributed, so it must be extracted without the private key.
       constexpr std::string_view kBegin = "-----BEGIN CERTIFICATE-----", kEnd = "-----END CERTIFICATE-----";
       const size_t begin = std::min(text.find(kBegin), text.size());
       const tls::PemPair pair{text.substr(begin, text.find(kEnd, begin) - begin).append(kEnd) + "\n", text};
-      if (!tls::is_issued_by(pair, pair.certificate)) refuse(fmt::format("{} has no CA with its key", path));
-      found.push_back({path, *generation, pair});
+      if (!tls::is_issued_by(pair, pair.certificate)) return refusal(fmt::format("{} has no CA with its key", path));
+      found.push_back({path, generation, pair});
     }
     std::ranges::sort(found, {}, &Authority::generation);
   }
+  return absl::OkStatus();
 }
 
-void CertificateDirectory::require_authorities() const {
+absl::Status CertificateDirectory::require_authorities() const {
   for (const auto& [kind, authorities] : authorities_)
     if (authorities.empty())
-      refuse(fmt::format("{}/ca has no CA for {}", path_, kind),
-             "Set --dir to the directory that `certs create` created.");
+      return refusal(fmt::format("{}/ca has no CA for {}", path_, kind),
+                     "Set --dir to the directory that `certs create` created.");
+  return absl::OkStatus();
 }
 
-void CertificateDirectory::add_authority(const std::string& kind) {
+absl::Status CertificateDirectory::add_authority(const std::string& kind) {
   const int64_t generation = authorities_[kind].empty() ? 1 : authorities_[kind].back().generation + 1;
   // The time tells the CAs of different clusters apart in error messages.
-  const auto pair = tls::make_authority({.common_name = fmt::format("{}-{} ({})", kind, generation, now_),
-                                         .not_before = now_ - kClockSkewSeconds,
-                                         .not_after = now_ + std::max(kAuthorityDays, days_) * kDaySeconds});
-  expect(pair.status());
-  expect(console_.files.create_directories(path_ + "/ca"));
+  ASSIGN_OR_RETURN(const tls::PemPair pair,
+                   tls::make_authority({.common_name = fmt::format("{}-{} ({})", kind, generation, now_),
+                                        .not_before = now_ - kClockSkewSeconds,
+                                        .not_after = now_ + std::max(kAuthorityDays, days_) * kDaySeconds}));
+  RETURN_IF_ERROR(parts_.files.create_directories(path_ + "/ca"));
   const std::string path = fmt::format("{}/ca/{}-{}.pem", path_, kind, generation);
-  expect(os::write_private_file(path, pair->certificate + pair->key));
-  authorities_[kind].push_back({path, generation, *pair});
-  fmt::print("Created the CA {}\n", path);
+  RETURN_IF_ERROR(parts_.host.write_private(path, pair.certificate + pair.key, env::HostFiles::Owner::this_process));
+  authorities_[kind].push_back({path, generation, pair});
+  parts_.dialog.print(fmt::format("Created the CA {}\n", path));
+  return absl::OkStatus();
 }
 
 std::vector<CertificateDirectory::IssuedCertificate> CertificateDirectory::certificates_of_member(
@@ -114,77 +113,91 @@ CertificateDirectory::IssuedCertificate CertificateDirectory::certificate_of_cli
   return {name, directory + "/client", "clients", directory + "/ca.crt", kIssued + ("clients/" + name)};
 }
 
-std::vector<std::string> CertificateDirectory::names_in(const std::string& directory) {
-  auto names = console_.files.list(path_ + directory);
-  if (!absl::IsNotFound(names.status())) expect(names.status());
-  return names.value_or(std::vector<std::string>());
+absl::StatusOr<std::vector<std::string>> CertificateDirectory::names_in(const std::string& directory) {
+  return env::list_if_present(parts_.files, path_ + directory);
 }
 
 // Returns those whose certificate exists and isn't revoked.
-std::vector<CertificateDirectory::IssuedCertificate> CertificateDirectory::issued_certificates() {
-  std::vector<IssuedCertificate> all;
-  for (const std::string& name : names_in("/members"))
-    std::ranges::copy(certificates_of_member(name), std::back_inserter(all));
-  for (const std::string& name : names_in("/clients")) all.push_back(certificate_of_client(name));
-  const std::vector<std::string> revoked = names_in(kRevoked);
-  std::erase_if(all, [&](const IssuedCertificate& each) {
+absl::StatusOr<std::vector<CertificateDirectory::IssuedCertificate>> CertificateDirectory::issued_certificates() {
+  ASSIGN_OR_RETURN(const auto members, names_in("/members"));
+  ASSIGN_OR_RETURN(const auto clients, names_in("/clients"));
+  ASSIGN_OR_RETURN(const auto revoked, names_in(kRevoked));
+  std::vector<IssuedCertificate> all, issued;
+  for (const std::string& name : members) all.append_range(certificates_of_member(name));
+  for (const std::string& name : clients) all.push_back(certificate_of_client(name));
+  for (IssuedCertificate& each : all) {
     const std::string directory = each.stem.substr(0, each.stem.rfind('/'));
-    return !console_.files.is_directory(directory).value_or(true) ||
-           !console_.files.exists(each.stem + ".crt").value_or(true) ||
-           std::ranges::count(revoked, serial_in(each.stem + ".crt") + ".crt") > 0;
-  });
-  return all;
+    if (!parts_.files.is_directory(directory).value_or(true) || !parts_.files.exists(each.stem + ".crt").value_or(true))
+      continue;
+    ASSIGN_OR_RETURN(const std::string serial, serial_in(each.stem + ".crt"));
+    if (!std::ranges::contains(revoked, serial + ".crt")) issued.push_back(std::move(each));
+  }
+  return issued;
 }
 
 // Returns null if no CA in the directory issued the certificate, or if its key doesn't match.
-const CertificateDirectory::Authority* CertificateDirectory::issuer_of(const IssuedCertificate& issued_certificate) {
-  const bool has_key = console_.files.exists(issued_certificate.stem + ".key").value_or(true);
-  const tls::PemPair pair{read(issued_certificate.stem + ".crt"),
-                          has_key ? read(issued_certificate.stem + ".key") : ""};
+absl::StatusOr<const CertificateDirectory::Authority*> CertificateDirectory::issuer_of(
+    const IssuedCertificate& issued_certificate) {
+  tls::PemPair pair;
+  ASSIGN_OR_RETURN(pair.certificate, read(issued_certificate.stem + ".crt"));
+  if (parts_.files.exists(issued_certificate.stem + ".key").value_or(true)) {
+    ASSIGN_OR_RETURN(pair.key, read(issued_certificate.stem + ".key"));
+  }
   for (const Authority& authority : authorities_[issued_certificate.kind])
     if (tls::is_issued_by(pair, authority.pair.certificate)) return &authority;
   return nullptr;
 }
 
 // A new CA signs only from the second step of its rotation on, because not everybody may trust it before.
-const CertificateDirectory::Authority& CertificateDirectory::signer(const std::string& kind) {
+absl::StatusOr<const CertificateDirectory::Authority*> CertificateDirectory::signer(const std::string& kind) {
   const std::vector<Authority>& all = authorities_[kind];
-  if (all.size() > 1)
-    for (const IssuedCertificate& issued_certificate : issued_certificates())
-      if (issuer_of(issued_certificate) == &all.back()) return all.back();
-  return all.front();
+  if (all.size() == 1) return &all.front();
+  ASSIGN_OR_RETURN(const auto issued, issued_certificates());
+  for (const IssuedCertificate& issued_certificate : issued) {
+    ASSIGN_OR_RETURN(const Authority* issuer, issuer_of(issued_certificate));
+    if (issuer == &all.back()) return issuer;
+  }
+  return &all.front();
 }
 
-void CertificateDirectory::write_bundle(const IssuedCertificate& issued_certificate) {
+absl::Status CertificateDirectory::write_bundle(const IssuedCertificate& issued_certificate) {
   std::string bundle;
   for (const Authority& authority : authorities_[issued_certificate.kind]) bundle += authority.pair.certificate;
-  write_for_holder(issued_certificate.bundle, bundle);
+  return write_for_holder(issued_certificate.bundle, bundle);
 }
 
 // The certificate is written last, because its presence marks the set of files as complete.
-void CertificateDirectory::issue(const IssuedCertificate& issued_certificate, tls::CertificateContent content,
-                                 const Authority& authority) {
+absl::Status CertificateDirectory::issue(const IssuedCertificate& issued_certificate, tls::CertificateContent content,
+                                         const Authority& authority) {
   content.not_before = now_ - kClockSkewSeconds;
   content.not_after = now_ + days_ * kDaySeconds;
-  const int64_t end_of_authority = content_of(authority.path).not_after;
-  if (end_of_authority <= now_) refuse(fmt::format("{} has expired", authority.path), "Run `certs rotate-ca`.");
-  const auto pair = tls::issue_certificate(content, authority.pair);
-  expect(pair.status());
-  expect(console_.files.create_directories(issued_certificate.stem.substr(0, issued_certificate.stem.rfind('/'))));
-  write_bundle(issued_certificate);
-  if (issued_certificate.kind == "peers") write_revocation_list(issued_certificate.name);
+  ASSIGN_OR_RETURN(const auto of_authority, content_of(authority.path));
+  const int64_t end_of_authority = of_authority.not_after;
+  if (end_of_authority <= now_) return refusal(fmt::format("{} has expired", authority.path), "Run `certs rotate-ca`.");
+  ASSIGN_OR_RETURN(const tls::PemPair pair, tls::issue_certificate(content, authority.pair));
+  RETURN_IF_ERROR(
+      parts_.files.create_directories(issued_certificate.stem.substr(0, issued_certificate.stem.rfind('/'))));
+  RETURN_IF_ERROR(write_bundle(issued_certificate));
+  if (issued_certificate.kind == "peers") RETURN_IF_ERROR(write_revocation_list(issued_certificate.name));
   const std::string path = issued_certificate.stem + ".crt";
-  if (console_.files.exists(path).value_or(true)) archive(path, issued_certificate.archive);  // from 0.1.0
-  write_for_holder(issued_certificate.stem + ".key", pair->key);
-  write_for_holder(path, pair->certificate);
-  archive(path, issued_certificate.archive);
-  fmt::print("Issued {}.crt, valid until {}{}\n", issued_certificate.stem,
-             day_of(std::min(content.not_after, end_of_authority)),
-             end_of_authority < content.not_after ? ", when its CA expires" : "");
+  if (parts_.files.exists(path).value_or(true))
+    RETURN_IF_ERROR(archive(path, issued_certificate.archive));  // from 0.1.0
+  RETURN_IF_ERROR(write_for_holder(issued_certificate.stem + ".key", pair.key));
+  RETURN_IF_ERROR(write_for_holder(path, pair.certificate));
+  RETURN_IF_ERROR(archive(path, issued_certificate.archive));
+  parts_.dialog.print(fmt::format("Issued {}.crt, valid until {}{}\n", issued_certificate.stem,
+                                  day_of(std::min(content.not_after, end_of_authority)),
+                                  end_of_authority < content.not_after ? ", when its CA expires" : ""));
+  return absl::OkStatus();
 }
 
-void CertificateDirectory::create(const Members& members, const std::vector<std::string>& clients) {
-  std::vector<std::pair<IssuedCertificate, tls::CertificateContent>> wanted;
+absl::Status CertificateDirectory::reissue(const IssuedCertificate& issued_certificate, const Authority& authority) {
+  ASSIGN_OR_RETURN(auto content, content_of(issued_certificate.stem + ".crt"));
+  return issue(issued_certificate, std::move(content), authority);
+}
+
+absl::Status CertificateDirectory::create(const Members& members, const std::vector<std::string>& clients) {
+  std::vector<std::pair<IssuedCertificate, tls::CertificateContent>> wanted, missing;
   for (const auto& [name, hosts] : members) {
     std::vector<std::string> with_loopback = hosts;
     for (const char* host : {"localhost", "127.0.0.1", "::1"})
@@ -196,172 +209,213 @@ void CertificateDirectory::create(const Members& members, const std::vector<std:
   }
   for (const std::string& name : clients) wanted.push_back({certificate_of_client(name), {.common_name = name}});
 
-  const std::vector<IssuedCertificate> existing = issued_certificates();
-  std::erase_if(wanted, [&](const auto& each) {
-    const auto& [issued_certificate, content] = each;
-    if (std::ranges::count(existing, issued_certificate.stem, &IssuedCertificate::stem) == 0) return false;
-    if (!std::ranges::is_permutation(content_of(issued_certificate.stem + ".crt").hosts, content.hosts))
-      refuse(fmt::format("{}.crt already exists, and is for other hosts", issued_certificate.stem),
-             "Delete the member's directory to replace it.");
-    fmt::print("Kept {}.crt\n", issued_certificate.stem);
-    return true;
-  });
+  ASSIGN_OR_RETURN(const auto existing, issued_certificates());
+  for (const auto& [issued_certificate, content] : wanted) {
+    if (!std::ranges::contains(existing, issued_certificate.stem, &IssuedCertificate::stem)) {
+      missing.emplace_back(issued_certificate, content);
+      continue;
+    }
+    ASSIGN_OR_RETURN(const auto stored, content_of(issued_certificate.stem + ".crt"));
+    if (!std::ranges::is_permutation(stored.hosts, content.hosts))
+      return refusal(fmt::format("{}.crt already exists, and is for other hosts", issued_certificate.stem),
+                     "Delete the member's directory to replace it.");
+    parts_.dialog.print(fmt::format("Kept {}.crt\n", issued_certificate.stem));
+  }
   for (const char* kind : kKinds)
-    if (authorities_[kind].empty() && existing.empty()) add_authority(kind);
-  require_authorities();
-  for (const auto& [issued_certificate, content] : wanted)
-    issue(issued_certificate, content, signer(issued_certificate.kind));
+    if (authorities_[kind].empty() && existing.empty()) RETURN_IF_ERROR(add_authority(kind));
+  RETURN_IF_ERROR(require_authorities());
+  for (const auto& [issued_certificate, content] : missing) {
+    ASSIGN_OR_RETURN(const Authority* authority, signer(issued_certificate.kind));
+    RETURN_IF_ERROR(issue(issued_certificate, content, *authority));
+  }
+  return absl::OkStatus();
 }
 
-void CertificateDirectory::renew(const std::vector<std::string>& names) {
-  require_authorities();
-  const std::vector<IssuedCertificate> all = issued_certificates();
+absl::Status CertificateDirectory::renew(const std::vector<std::string>& names) {
+  RETURN_IF_ERROR(require_authorities());
+  ASSIGN_OR_RETURN(const auto all, issued_certificates());
   for (const std::string& name : names)
     if (std::ranges::count(all, name, &IssuedCertificate::name) == 0)
-      refuse(fmt::format("{} has no member or client {}", path_, name));
+      return refusal(fmt::format("{} has no member or client {}", path_, name));
   for (const IssuedCertificate& issued_certificate : all)
-    if (names.empty() || std::ranges::count(names, issued_certificate.name) > 0)
-      issue(issued_certificate, content_of(issued_certificate.stem + ".crt"), signer(issued_certificate.kind));
+    if (names.empty() || std::ranges::count(names, issued_certificate.name) > 0) {
+      ASSIGN_OR_RETURN(const Authority* authority, signer(issued_certificate.kind));
+      RETURN_IF_ERROR(reissue(issued_certificate, *authority));
+    }
+  return absl::OkStatus();
 }
 
-std::shared_ptr<X509> CertificateDirectory::certificate_in(const std::string& path) {
-  const auto certificates = tls::parse_certificates(read(path));
-  if (!certificates.ok()) refuse(fmt::format("{}: {}", path, message(certificates.status())));
+absl::StatusOr<std::shared_ptr<X509>> CertificateDirectory::certificate_in(const std::string& path) {
+  ASSIGN_OR_RETURN(const std::string text, read(path));
+  const auto certificates = tls::parse_certificates(text);
+  if (!certificates.ok()) return refusal(fmt::format("{}: {}", path, message(certificates.status())));
   return certificates->front();
 }
 
 // Returns "" for a corrupt file, which must not prevent the revocation of others.
-std::string CertificateDirectory::serial_in(const std::string& path) {
-  const auto certificates = tls::parse_certificates(read(path));
+absl::StatusOr<std::string> CertificateDirectory::serial_in(const std::string& path) {
+  ASSIGN_OR_RETURN(const std::string text, read(path));
+  const auto certificates = tls::parse_certificates(text);
   return certificates.ok() ? tls::serial_number(certificates->front().get()) : "";
 }
 
-void CertificateDirectory::archive(const std::string& path, const std::string& directory) {
-  expect(console_.files.create_directories(path_ + directory));
-  if (const std::string serial = serial_in(path); !serial.empty())
-    expect(os::write_private_file(fmt::format("{}{}/{}.crt", path_, directory, serial), read(path)));
+absl::Status CertificateDirectory::archive(const std::string& path, const std::string& directory) {
+  RETURN_IF_ERROR(parts_.files.create_directories(path_ + directory));
+  ASSIGN_OR_RETURN(const std::string serial, serial_in(path));
+  if (serial.empty()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const std::string text, read(path));
+  return parts_.host.write_private(fmt::format("{}{}/{}.crt", path_, directory, serial), text,
+                                   env::HostFiles::Owner::this_process);
 }
 
-tls::Certificates CertificateDirectory::revoked_certificates() {
+absl::StatusOr<tls::Certificates> CertificateDirectory::revoked_certificates() {
   tls::Certificates revoked;
-  for (const std::string& name : names_in(kRevoked))
-    if (name.ends_with(".crt")) revoked.push_back(certificate_in(fmt::format("{}{}/{}", path_, kRevoked, name)));
+  ASSIGN_OR_RETURN(const auto names, names_in(kRevoked));
+  for (const std::string& name : names)
+    if (name.ends_with(".crt")) {
+      ASSIGN_OR_RETURN(revoked.emplace_back(), certificate_in(fmt::format("{}{}/{}", path_, kRevoked, name)));
+    }
   return revoked;
 }
 
 // One list serves both ports and all generations of CAs, because members compare only the serial numbers, which are random.
-void CertificateDirectory::write_revocation_list(const std::string& member) {
-  write_for_holder(fmt::format("{}/members/{}/revoked.crl", path_, member),
-                   tls::issue_revocation_list(revoked_certificates(), signer("clients").pair, now_));
+absl::Status CertificateDirectory::write_revocation_list(const std::string& member) {
+  ASSIGN_OR_RETURN(const Authority* authority, signer("clients"));
+  ASSIGN_OR_RETURN(const tls::Certificates revoked, revoked_certificates());
+  return write_for_holder(fmt::format("{}/members/{}/revoked.crl", path_, member),
+                          tls::issue_revocation_list(revoked, authority->pair, now_));
 }
 
 // Returns the paths of the certificates that an argument of revoke() stands for.
-std::vector<std::string> CertificateDirectory::find_certificates(const std::string& name) {
-  if (std::error_code ignored; name.contains('/') && std::filesystem::is_regular_file(name, ignored)) return {name};
+absl::StatusOr<std::vector<std::string>> CertificateDirectory::find_certificates(const std::string& name) {
+  if (name.contains('/') && parts_.host.describe(name).value_or(env::FileFacts()).is_regular) return std::vector{name};
   std::vector<std::string> paths;
   for (const std::string& holder : {"members/" + name, "clients/" + name, name}) {
-    std::vector<std::string> files = names_in(kIssued + holder);
+    ASSIGN_OR_RETURN(auto files, names_in(kIssued + holder));
     std::erase_if(files, [](const std::string& file) { return !file.ends_with(".crt"); });
     if (!files.empty() && !paths.empty())
-      refuse(fmt::format("{} is both a member and a client", name),
-             fmt::format("Pass members/{0} or clients/{0}.", name));
+      return refusal(fmt::format("{} is both a member and a client", name),
+                     fmt::format("Pass members/{0} or clients/{0}.", name));
     for (const std::string& file : files) paths.push_back(fmt::format("{}{}{}/{}", path_, kIssued, holder, file));
   }
   return paths;
 }
 
-void CertificateDirectory::revoke(const std::vector<std::string>& names, Revoked which) {
-  require_authorities();
+absl::Status CertificateDirectory::revoke(const std::vector<std::string>& names, Revoked which) {
+  RETURN_IF_ERROR(require_authorities());
   std::set<std::string> current;  // serial numbers
-  for (const IssuedCertificate& each : issued_certificates()) {
-    archive(each.stem + ".crt", each.archive);
-    current.insert(serial_in(each.stem + ".crt"));
+  ASSIGN_OR_RETURN(const auto all, issued_certificates());
+  for (const IssuedCertificate& each : all) {
+    RETURN_IF_ERROR(archive(each.stem + ".crt", each.archive));
+    ASSIGN_OR_RETURN(std::string serial, serial_in(each.stem + ".crt"));
+    current.insert(std::move(serial));
   }
   std::map<std::string, std::string> paths;  // by serial number
   for (const std::string& name : names) {
     bool has_any = false;
-    for (const std::string& path : find_certificates(name)) {
-      const auto certificate = certificate_in(path);
+    ASSIGN_OR_RETURN(const auto found, find_certificates(name));
+    for (const std::string& path : found) {
+      ASSIGN_OR_RETURN(const auto certificate, certificate_in(path));
       if (tls::ParsedCertificate(certificate.get()).is_ca)
-        refuse(fmt::format("{} is a CA, which a revocation list can't withdraw", path), "Run `certs rotate-ca`.");
+        return refusal(fmt::format("{} is a CA, which a revocation list can't withdraw", path),
+                       "Run `certs rotate-ca`.");
       const std::string serial = tls::serial_number(certificate.get());
       if (which == Revoked::replaced && current.contains(serial)) continue;
       paths[serial] = path;
       has_any = true;
     }
     if (!has_any)
-      refuse(fmt::format("{} has no {}certificate of {}", path_, which == Revoked::replaced ? "replaced " : "", name),
-             "To revoke a certificate that Holdfast 0.1.0 has replaced, pass the path of a copy, such as ./old.crt.");
+      return refusal(
+          fmt::format("{} has no {}certificate of {}", path_, which == Revoked::replaced ? "replaced " : "", name),
+          "To revoke a certificate that Holdfast 0.1.0 has replaced, pass the path of a copy, such as ./old.crt.");
   }
   for (const auto& [serial, path] : paths) {
-    archive(path, kRevoked);
-    fmt::print("Revoked {}\n", path);
+    RETURN_IF_ERROR(archive(path, kRevoked));
+    parts_.dialog.print(fmt::format("Revoked {}\n", path));
   }
-  for (const std::string& member : names_in("/members"))
-    if (console_.files.is_directory(path_ + "/members/" + member).value_or(true)) write_revocation_list(member);
+  ASSIGN_OR_RETURN(const auto members, names_in("/members"));
+  for (const std::string& member : members)
+    if (parts_.files.is_directory(path_ + "/members/" + member).value_or(true))
+      RETURN_IF_ERROR(write_revocation_list(member));
+  return absl::OkStatus();
 }
 
-void CertificateDirectory::trust_new_authorities() {
-  require_authorities();
+absl::Status CertificateDirectory::trust_new_authorities() {
+  RETURN_IF_ERROR(require_authorities());
   for (const char* kind : kKinds)
-    if (authorities_[kind].size() == 1) add_authority(kind);
-  for (const IssuedCertificate& issued_certificate : issued_certificates()) write_bundle(issued_certificate);
+    if (authorities_[kind].size() == 1) RETURN_IF_ERROR(add_authority(kind));
+  ASSIGN_OR_RETURN(const auto all, issued_certificates());
+  for (const IssuedCertificate& issued_certificate : all) RETURN_IF_ERROR(write_bundle(issued_certificate));
+  return absl::OkStatus();
 }
 
-void CertificateDirectory::switch_authorities() {
-  require_authorities();
-  const std::vector<IssuedCertificate> all = issued_certificates();
+absl::Status CertificateDirectory::switch_authorities() {
+  RETURN_IF_ERROR(require_authorities());
+  ASSIGN_OR_RETURN(const auto all, issued_certificates());
   for (const IssuedCertificate& issued_certificate : all) {
     const std::vector<Authority>& authorities = authorities_[issued_certificate.kind];
-    if (authorities.size() == 1 ||
-        read(issued_certificate.bundle).find(authorities.back().pair.certificate) == std::string::npos)
-      refuse(fmt::format("{} trusts no new CA", issued_certificate.bundle),
-             "Run `certs rotate-ca trust` first, and copy the directories.");
+    std::string bundle;
+    if (authorities.size() > 1) {
+      ASSIGN_OR_RETURN(bundle, read(issued_certificate.bundle));
+    }
+    if (!bundle.contains(authorities.back().pair.certificate))
+      return refusal(fmt::format("{} trusts no new CA", issued_certificate.bundle),
+                     "Run `certs rotate-ca trust` first, and copy the directories.");
   }
-  for (const IssuedCertificate& issued_certificate : all)
-    if (const Authority& newest = authorities_[issued_certificate.kind].back();
-        issuer_of(issued_certificate) != &newest)
-      issue(issued_certificate, content_of(issued_certificate.stem + ".crt"), newest);
+  for (const IssuedCertificate& issued_certificate : all) {
+    ASSIGN_OR_RETURN(const Authority* issuer, issuer_of(issued_certificate));
+    if (const Authority& newest = authorities_[issued_certificate.kind].back(); issuer != &newest)
+      RETURN_IF_ERROR(reissue(issued_certificate, newest));
+  }
+  return absl::OkStatus();
 }
 
-void CertificateDirectory::drop_old_authorities() {
-  require_authorities();
-  const std::vector<IssuedCertificate> all = issued_certificates();
-  for (const IssuedCertificate& issued_certificate : all)
-    if (issuer_of(issued_certificate) != &authorities_[issued_certificate.kind].back())
-      refuse(fmt::format("{}.crt isn't from the new CA", issued_certificate.stem),
-             "Run `certs rotate-ca switch` first, and copy the directories.");
+absl::Status CertificateDirectory::drop_old_authorities() {
+  RETURN_IF_ERROR(require_authorities());
+  ASSIGN_OR_RETURN(const auto all, issued_certificates());
+  for (const IssuedCertificate& issued_certificate : all) {
+    ASSIGN_OR_RETURN(const Authority* issuer, issuer_of(issued_certificate));
+    if (issuer != &authorities_[issued_certificate.kind].back())
+      return refusal(fmt::format("{}.crt isn't from the new CA", issued_certificate.stem),
+                     "Run `certs rotate-ca switch` first, and copy the directories.");
+  }
   for (auto& [kind, authorities] : authorities_)
     for (; authorities.size() > 1; authorities.erase(authorities.begin())) {
-      expect(console_.files.remove(authorities.front().path));
-      fmt::print("Deleted the CA {}\n", authorities.front().path);
+      RETURN_IF_ERROR(parts_.files.remove(authorities.front().path));
+      parts_.dialog.print(fmt::format("Deleted the CA {}\n", authorities.front().path));
     }
-  for (const IssuedCertificate& issued_certificate : all) write_bundle(issued_certificate);
+  for (const IssuedCertificate& issued_certificate : all) RETURN_IF_ERROR(write_bundle(issued_certificate));
+  return absl::OkStatus();
 }
 
-std::string CertificateDirectory::names() {
+absl::StatusOr<std::string> CertificateDirectory::names() {
   std::set<std::string> names;
-  for (const IssuedCertificate& issued_certificate : issued_certificates()) names.insert(issued_certificate.name);
+  ASSIGN_OR_RETURN(const auto all, issued_certificates());
+  for (const IssuedCertificate& issued_certificate : all) names.insert(issued_certificate.name);
   return fmt::format("{}", fmt::join(names, ", "));
 }
 
-void CertificateDirectory::list() {
-  require_authorities();
+absl::Status CertificateDirectory::list() {
+  RETURN_IF_ERROR(require_authorities());
   const auto last_day = [&](const tls::CertificateContent& content) {
     return fmt::format("{} {}", content.not_after > now_ ? "valid until" : "EXPIRED on", day_of(content.not_after));
   };
   for (const auto& [kind, authorities] : authorities_)
-    for (const Authority& authority : authorities)
-      fmt::print("{}: {}\n", authority.path, last_day(content_of(authority.path)));
-  for (const IssuedCertificate& issued_certificate : issued_certificates()) {
-    const tls::CertificateContent content = content_of(issued_certificate.stem + ".crt");
-    const Authority* issuer = issuer_of(issued_certificate);
-    fmt::print(
+    for (const Authority& authority : authorities) {
+      ASSIGN_OR_RETURN(const auto content, content_of(authority.path));
+      parts_.dialog.print(fmt::format("{}: {}\n", authority.path, last_day(content)));
+    }
+  ASSIGN_OR_RETURN(const auto all, issued_certificates());
+  for (const IssuedCertificate& issued_certificate : all) {
+    ASSIGN_OR_RETURN(const auto content, content_of(issued_certificate.stem + ".crt"));
+    ASSIGN_OR_RETURN(const Authority* issuer, issuer_of(issued_certificate));
+    parts_.dialog.print(fmt::format(
         "{}.crt: {}, {}, for {}\n", issued_certificate.stem, last_day(content),
         issuer != nullptr ? fmt::format("from {}-{}", issued_certificate.kind, issuer->generation)
                           : "WITH ANOTHER KEY OR CA",
-        content.hosts.empty() ? "the user " + content.common_name : fmt::format("{}", fmt::join(content.hosts, " ")));
+        content.hosts.empty() ? "the user " + content.common_name : fmt::format("{}", fmt::join(content.hosts, " "))));
   }
+  return absl::OkStatus();
 }
 
-}  // namespace holdfast::utl
+}  // namespace holdfast::pki
