@@ -8,12 +8,12 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
-#include "apps/offline/snapshot_commands.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "os/posix_file_system.h"
+#include "recovery/snapshot_file.h"
 
 namespace holdfast::ctl {
 

@@ -4,18 +4,18 @@
 #include <string>
 
 #include "apps/holdfastutl/certs_command.h"
-#include "apps/holdfastutl/recover_command.h"
 #include "apps/holdfastutl/utl_examples.h"
 #include "apps/offline/backup_commands.h"
 #include "apps/offline/console.h"
-#include "apps/offline/data_dir.h"
 #include "apps/offline/du_command.h"
-#include "apps/offline/snapshot_commands.h"
 #include "base/errors.h"
 #include "cli/command_tree.h"
 #include "config/build_info.h"
 #include "fmt/format.h"
 #include "os/crash_report.h"
+#include "recovery/data_dir.h"
+#include "recovery/quorum_recovery.h"
+#include "recovery/snapshot_file.h"
 
 namespace {
 

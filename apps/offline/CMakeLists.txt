@@ -1,5 +1,5 @@
 # The commands that work on files, which holdfastutl and holdfastctl share.
-add_library(holdfast_offline STATIC backup_commands.cc console.cc data_dir.cc du_command.cc snapshot_commands.cc)
+add_library(holdfast_offline STATIC backup_commands.cc console.cc ${PROJECT_SOURCE_DIR}/src/member/recovery/data_dir.cc du_command.cc ${PROJECT_SOURCE_DIR}/src/member/recovery/snapshot_file.cc)
 holdfast_use_profile(holdfast_offline cold)
 target_link_libraries(holdfast_offline
                       PUBLIC holdfast_backend holdfast_cli holdfast_wal holdfast_membership holdfast_mvcc

@@ -4,7 +4,6 @@
 #include <cstdlib>
 #include <cstring>
 
-#include "apps/offline/snapshot_commands.h"
 #include "backend/lmdb/lmdb_engine.h"
 #include "backup/ownership.h"
 #include "base/errors.h"
@@ -14,6 +13,7 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "recovery/new_cluster.h"
+#include "recovery/snapshot_file.h"
 #include "s3/restore_store.h"
 
 namespace holdfast::utl {

@@ -3,13 +3,13 @@
 #include <algorithm>
 
 #include "apps/offline/backup_commands.h"
-#include "apps/offline/data_dir.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "monitor/usage_messages.h"
 #include "mvcc/key_index.h"
 #include "mvcc/key_value.h"
+#include "recovery/data_dir.h"
 
 namespace holdfast::utl {
 

@@ -11,10 +11,10 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "apps/offline/console.h"
-#include "apps/offline/data_dir.h"
 #include "backend/database_file.h"
 #include "backend/engine.h"
 #include "cli/command_tree.h"
+#include "recovery/data_dir.h"
 
 namespace holdfast::utl {
 

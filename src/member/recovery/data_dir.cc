@@ -1,4 +1,4 @@
-#include "apps/offline/data_dir.h"
+#include "recovery/data_dir.h"
 
 #include <fcntl.h>
 #include <poll.h>

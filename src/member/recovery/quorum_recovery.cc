@@ -1,4 +1,4 @@
-#include "apps/holdfastutl/recover_command.h"
+#include "recovery/quorum_recovery.h"
 
 #include <sys/stat.h>
 
@@ -7,7 +7,6 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "apps/offline/console.h"
-#include "apps/offline/data_dir.h"
 #include "backend/lmdb/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -16,6 +15,7 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
+#include "recovery/data_dir.h"
 #include "recovery/new_cluster.h"
 #include "recovery/salvage.h"
 #include "wal/replay.h"

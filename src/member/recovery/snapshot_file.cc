@@ -1,4 +1,4 @@
-#include "apps/offline/snapshot_commands.h"
+#include "recovery/snapshot_file.h"
 
 #include <openssl/evp.h>
 
