@@ -6,6 +6,6 @@ holdfast_app(holdfastctl PROFILE cold
                      backup_command.cc output.cc quota_command.cc scrub_command.cc session.cc state_comparison.cc terminal.cc top_command.cc
                      cluster_past.cc history_command.cc namespace_plan.cc undo_writer.cc
                      undo_command.cc utility_commands.cc watch_command.cc
-             DEPENDS api auth client_grpc recipes cli config doctor json kubernetes limits membership startup net http grpc os proto rpc offline console)
+             DEPENDS api auth client_grpc recipes cli config doctor json kubernetes limits membership startup net http grpc os proto rpc offline_commands console)
 target_link_libraries(holdfastctl PRIVATE OpenSSL::Crypto OpenSSL::SSL)
 holdfast_ship(holdfastctl)

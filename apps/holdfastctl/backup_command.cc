@@ -6,6 +6,7 @@
 #include "apps/offline/backup_commands.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "offline/backup_checks.h"
 
 namespace holdfast::ctl {
 
@@ -43,34 +44,13 @@ std::string run_backup_action(CommandContext& session, holdfastpb::BackupRequest
 
 // The hash comes first, because the cluster may compact that revision during the restore.
 void compare_with_backup(CommandContext& session, utl::BackupAccess& access) {
-  constexpr int kWaitSecondsMax = 120;
   const pb::HashKVResponse live = session.call(pb::HashKVRequest());
-  const backup::RestoreTarget target{.revision = Revision(live.header().revision())};
-  backup::Catalog catalog;
-  const backup::StoredTimeline* timeline = nullptr;
-  for (int seconds = 0;; ++seconds, wait_for(std::chrono::seconds(1))) {
-    catalog = access.read_catalog();
-    timeline = utl::expect_value(backup::choose_timeline(catalog, access.timeline, {}));
-    if (timeline->info.cluster.value != live.header().cluster_id())
-      throw cli::Exit{cli::kExitError, fmt::format("the timeline {} belongs to another cluster", timeline->info.name)};
-    if (target.is_reached_at(timeline->head()->reached)) break;
-    if (seconds == 0) fmt::print(stderr, "Waiting for the backup to reach revision {}.\n", live.header().revision());
-    if (seconds == kWaitSecondsMax)
-      throw cli::Exit{cli::kExitError, "the backup ends with " + timeline->head()->reached.text()};
-  }
-  const backup::Restored restored = access.restore_temporarily(*timeline, target);
-  if (restored.machine->store().compacted_revision().value < live.compact_revision())
-    throw cli::Exit{cli::kExitError,
-                    "the restore works, but its hash can't be compared, because a compaction came after the last write",
-                    "Write any key, and run the command again."};
-  const uint32_t hash = utl::expect_value(restored.machine->store().hash_kv(Revision(0))).hash;
-  if (hash != live.hash())
-    throw cli::Exit{cli::kExitError,
-                    fmt::format("the backup has the hash {} at revision {}, but the cluster has {}", hash,
-                                live.header().revision(), live.hash()),
-                    "Compare the members with `holdfastctl doctor`."};
-  write(fmt::format("Restored {} from {}. It has the cluster's hash, {}.\n", restored.restore_point.text(),
-                    timeline->info.name, hash));
+  CommandDialog dialog;
+  utl::expect(offline::compare_with_cluster(dialog, access, access.timeline,
+                                            {.cluster = ClusterId(live.header().cluster_id()),
+                                             .revision = Revision(live.header().revision()),
+                                             .compact_revision = live.compact_revision(),
+                                             .hash = live.hash()}));
 }
 
 }  // namespace

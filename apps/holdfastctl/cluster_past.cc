@@ -81,7 +81,7 @@ backup::Catalog wait_for_backup(utl::BackupAccess& access, const std::string& cu
            !target.is_reached_at({each.last_time(), each.head()->reached.revision});
   };
   for (int seconds = 0;; ++seconds) {
-    backup::Catalog catalog = access.read_catalog();
+    backup::Catalog catalog = utl::expect_value(access.read_catalog());
     if (seconds == kSecondsMax || !access.timeline.empty() || std::ranges::none_of(catalog, is_behind)) return catalog;
     if (seconds == 0) fmt::print(stderr, "Waiting for the backup to catch up.\n");
     wait_for(std::chrono::seconds(1));

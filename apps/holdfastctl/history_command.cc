@@ -178,8 +178,8 @@ class KeyHistory {
       reached = point.revision;
     };
     try {
-      options_.backup.restore_temporarily(timeline, {.revision = last},
-                                          {backup::RestoreTarget{.revision = start}, on_revision});
+      utl::expect_value(options_.backup.restore_temporarily(timeline, {.revision = last},
+                                                            {backup::RestoreTarget{.revision = start}, on_revision}));
       reached = last;
     } catch (const cli::Exit& failure) {
       if (failure.error.ends_with("interrupted")) throw;

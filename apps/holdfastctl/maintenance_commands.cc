@@ -1,5 +1,4 @@
 #include <fcntl.h>
-#include <openssl/evp.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -8,12 +7,13 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
+#include "apps/offline/snapshot_commands.h"
+#include "base/advice.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "os/posix_file_system.h"
-#include "recovery/snapshot_file.h"
 
 namespace holdfast::ctl {
 
@@ -192,9 +192,6 @@ cli::Command downgrade_command(CommandContext& session) {
 
 namespace {
 
-constexpr size_t kHashBytes = 32;  // SHA-256
-constexpr uint64_t kPageBytes = 512;
-
 [[noreturn]] void fail(std::string error, std::string advice = "") {
   throw cli::Exit{cli::kExitInterrupted, std::move(error), std::move(advice)};
 }
@@ -202,33 +199,6 @@ constexpr uint64_t kPageBytes = 512;
 void expect(const absl::Status& status, std::string_view what) {
   if (!status.ok()) fail(fmt::format("{}: {}", what, message(status)));
 }
-
-// Hashes a stream of bytes that ends with its own SHA-256 hash.
-class TrailingHash {
- public:
-  TrailingHash() { EVP_DigestInit_ex(context_.get(), EVP_sha256(), nullptr); }
-
-  void add(std::string_view bytes) {
-    held_ += bytes;
-    if (held_.size() <= kHashBytes) return;
-    const size_t size = held_.size() - kHashBytes;
-    EVP_DigestUpdate(context_.get(), held_.data(), size);
-    held_.erase(0, size);
-  }
-  // Returns whether the last 32 bytes are the hash of the others.
-  bool matches() {
-    std::string hash(kHashBytes, '\0');
-    EVP_DigestFinal_ex(context_.get(), reinterpret_cast<unsigned char*>(hash.data()), nullptr);
-    return hash == held_;
-  }
-
- private:
-  struct Free {
-    void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
-  };
-  std::unique_ptr<EVP_MD_CTX, Free> context_{EVP_MD_CTX_new()};
-  std::string held_;  // the last bytes, which may be the hash
-};
 
 // Removes the incomplete file, unless it was renamed.
 class PartFile {
@@ -251,8 +221,10 @@ class PartFile {
 
   // A member without checksums, such as etcd, sends what it has.
   void check() {
+    utl::Console console;
     const auto database = backend::open_database_file(files_, path_);
-    const absl::Status status = database.ok() ? utl::check_records(**database) : database.status();
+    const absl::Status status =
+        database.ok() ? recovery::check_records(console.environment(), **database) : database.status();
     if (absl::IsDataLoss(status))
       fail(fmt::format("the snapshot couldn't be restored: {}", message(status)), "Save one from another member.");
   }
@@ -295,7 +267,7 @@ std::string download(CommandContext& session, const std::function<void(std::stri
     session.fail(status, cli::kExitInterrupted);
   }
   auto stream = session.client().snapshot(options);
-  TrailingHash hash;
+  recovery::SnapshotStreamCheck hash;
   pb::SnapshotResponse piece;
   std::string version;
   uint64_t bytes = 0;
@@ -311,8 +283,8 @@ std::string download(CommandContext& session, const std::function<void(std::stri
     }
   }
   if (!stream.status().ok()) session.fail(stream.status(), cli::kExitInterrupted);
-  if (bytes % kPageBytes != kHashBytes) fail(fmt::format("sha256 checksum not found [bytes: {}]", bytes));
-  if (!hash.matches()) fail("the snapshot was corrupted in transit: its sha256 checksum is wrong", "Try again.");
+  if (const absl::Status checked = hash.finish(); !checked.ok())
+    fail(std::string(message(checked)), advice_in(checked));
   return version;
 }
 
@@ -355,7 +327,7 @@ void show_snapshot(CommandContext& session, const cli::Arguments& arguments) {
   const std::string& file = utl::only_file(arguments, "snapshot status");
   const utl::Format format = utl::output_format(session.options().format);
   utl::Console console;
-  auto status = utl::snapshot_status(console, file);
+  auto status = recovery::snapshot_status(console.environment(), file);
   utl::expect(status.status());
   status->total_keys = status->records;
   std::vector<utl::Value> values = utl::values_of(*status);

@@ -14,6 +14,7 @@
 #include "absl/strings/str_replace.h"
 #include "apps/holdfastctl/output.h"
 #include "apps/holdfastctl/terminal.h"
+#include "apps/offline/console.h"
 #include "cli/command_tree.h"
 #include "client/client.h"
 
@@ -45,6 +46,12 @@ struct GlobalOptions {
 
 // Writes to standard output at once. Exits if that fails. Thread-safe.
 void write(std::string_view text);
+
+// Prints with write().
+class CommandDialog final : public utl::StandardDialog {
+ public:
+  void print(std::string_view text) override { write(text); }
+};
 
 class CommandContext {
  public:

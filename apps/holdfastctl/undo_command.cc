@@ -195,7 +195,7 @@ class KeysAtRevision {
                       fmt::format("To use it anyway, add --timeline={}.", name)};
     };
     if (own == lineage.end() && access.timeline.empty()) refuse("which isn't known to belong to this cluster");
-    restored_ = access.restore_temporarily(timeline, target);
+    restored_ = utl::expect_value(access.restore_temporarily(timeline, target, {}));
     if (own != lineage.end() && restored_.restore_point.revision > own->last)
       refuse("after this cluster branched from it");
     timeline_ = name;

@@ -4,18 +4,19 @@
 #include <string>
 
 #include "apps/holdfastutl/certs_command.h"
+#include "apps/holdfastutl/recover_command.h"
 #include "apps/holdfastutl/utl_examples.h"
 #include "apps/offline/backup_commands.h"
 #include "apps/offline/console.h"
 #include "apps/offline/du_command.h"
+#include "apps/offline/snapshot_commands.h"
 #include "base/errors.h"
 #include "cli/command_tree.h"
 #include "config/build_info.h"
 #include "fmt/format.h"
+#include "offline/directory_check.h"
 #include "os/crash_report.h"
 #include "recovery/data_dir.h"
-#include "recovery/quorum_recovery.h"
-#include "recovery/snapshot_file.h"
 
 namespace {
 
@@ -29,9 +30,9 @@ using utl::only_file;
 struct Options {
   std::string format = "simple";
   utl::Console console;
-  utl::DataDir dir;
+  recovery::DataDir dir;
   int64_t revision = 0;
-  utl::MigrateOptions migrate;
+  recovery::MigrateOptions migrate;
 };
 
 template <class Response>
@@ -50,7 +51,7 @@ Command snapshot_command(Options& options) {
            [&options](const Arguments& arguments) {
              const std::string& file = only_file(arguments, "snapshot status");
              utl::output_format(options.format);
-             print(options, utl::snapshot_status(options.console, file));
+             print(options, recovery::snapshot_status(options.console.environment(), file));
            }},
   };
   return command;
@@ -63,7 +64,7 @@ Command hash_command(Options& options) {
           .run = [&options](const Arguments& arguments) {
             const std::string& file = only_file(arguments, "hashkv");
             utl::output_format(options.format);
-            print(options, utl::hash_kv(options.console, file, options.revision));
+            print(options, recovery::hash_kv(options.console.environment(), file, options.revision));
           }};
 }
 
@@ -78,7 +79,9 @@ Command defrag_command(Options& options) {
           .summary = "Return a stopped member's unused database space to the file system",
           .flags = {data_dir_flag(options),
                     {"wal-dir", &options.dir.wal_dir, "WAL `DIRECTORY`, if it is outside the data directory"}},
-          .run = [&options](const Arguments&) { expect(utl::defragment(options.console, options.dir)); }};
+          .run = [&options](const Arguments&) {
+            expect(recovery::defragment(options.console.environment(), options.dir));
+          }};
 }
 
 Command migrate_command(Options& options) {
@@ -95,7 +98,7 @@ Command migrate_command(Options& options) {
                  "etcd version `X.Y` that will use the directory (default: the cluster version)"},
                 {"force", &options.migrate.force, "write the version even if it is unknown, or the data is too old"}},
       .run = [&options](const Arguments&) {
-        expect(utl::migrate_to_etcd(options.console, options.dir, options.migrate));
+        expect(recovery::migrate_to_etcd(options.console.environment(), options.dir, options.migrate));
       }};
 }
 
@@ -108,7 +111,7 @@ Command check_command(Options& options) {
           .flags = {{"wal-dir", &options.dir.wal_dir, "WAL `DIRECTORY`, if it is outside the data directory"}},
           .run = [&options](const Arguments& arguments) {
             options.dir.path = only_file(arguments, "check");
-            expect(utl::check(options.console, options.dir));
+            expect(offline::check_directory(options.console.environment(), options.dir));
           }};
 }
 

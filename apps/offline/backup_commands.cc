@@ -4,16 +4,18 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "absl/cleanup/cleanup.h"
+#include "apps/offline/snapshot_commands.h"
 #include "backend/lmdb/lmdb_engine.h"
-#include "backup/ownership.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/table.h"
 #include "config/go_values.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
-#include "recovery/new_cluster.h"
-#include "recovery/snapshot_file.h"
+#include "net/system_name_resolver.h"
+#include "offline/backup_checks.h"
+#include "offline/point_in_time.h"
 #include "s3/restore_store.h"
 
 namespace holdfast::utl {
@@ -35,25 +37,15 @@ void handle_interrupts(void (*handler)(int)) {
 
 struct BackupFlags {
   BackupAccess access;
-  RestoreOptions member;
-  std::string output;
-  uint64_t new_revision = 0;
-  bool keeps_revision = false, is_trial = false;
+  offline::PointInTimeOptions restore;
+  bool is_trial = false;
 };
-
-backup::Catalog chosen_timelines(BackupAccess& access, bool is_key_optional) {
-  backup::Catalog catalog = access.read_catalog(is_key_optional);
-  if (catalog.empty()) throw cli::Exit{cli::kExitError, "there is no backup at this URL"};
-  if (!access.timeline.empty())
-    std::erase_if(catalog, [&](const auto& each) { return each.info.name != access.timeline; });
-  if (catalog.empty()) throw cli::Exit{cli::kExitError, "there is no timeline " + access.timeline};
-  return catalog;
-}
 
 void list_backup(BackupAccess& access, Format format) {
   std::string text;
   std::vector<std::string> objects;
-  const backup::Catalog catalog = chosen_timelines(access, true);
+  const backup::Catalog catalog =
+      expect_value(offline::select_timelines(expect_value(access.open(BackupAccess::Key::optional)), access.timeline));
   const backup::Manifest& manifest = access.manifest();
   const std::string key = manifest.key == 0 ? "none" : fmt::format("{:016x}", manifest.key);
   const auto time_text = [](int64_t time) { return time == 0 ? "unknown" : utc_text(time); };
@@ -90,131 +82,25 @@ void list_backup(BackupAccess& access, Format format) {
              text.empty() ? "\nNo timeline can be restored.\n" : text);
 }
 
-// A replay from the previous snapshot doesn't use the newest one, so the two check each other.
-void try_restore(BackupAccess& access, const backup::StoredTimeline& timeline) {
-  const auto hash_from = [&](size_t snapshot) {
-    backup::StoredTimeline reduced = timeline;
-    reduced.snapshots = {timeline.snapshots[snapshot]};
-    const backup::BackupReader reader = access.reader();
-    reduced.recent_logs =
-        expect_value(backup::list_logs(reader.store, reader.keys, timeline, reduced.snapshots[0].sequence)).objects;
-    std::erase_if(reduced.recent_logs, [&](const auto& each) { return each.end.index > timeline.head()->end.index; });
-    return expect_value(access.restore_temporarily(reduced, {}).machine->store().hash_kv(Revision(0)));
-  };
-  const mvcc::HashResult hash = hash_from(timeline.snapshots.size() - 1);
-  fmt::print("  a trial restore of revision {} has the hash {}\n", hash.current_revision.value, hash.hash);
-  if (timeline.snapshots.size() == 1) return;
-  if (hash_from(timeline.snapshots.size() - 2) != hash)
-    throw cli::Exit{cli::kExitError, "a replay from the previous snapshot produces different data",
-                    "Compare the members with `holdfastctl doctor`."};
-  fmt::print("  a replay from the previous snapshot has the same hash\n");
-}
-
-void verify_backup(BackupAccess& access, bool is_trial) {
-  bool is_sound = true;
-  for (const backup::StoredTimeline& timeline : chosen_timelines(access, false)) {
-    const bool is_needed = !timeline.info.has_ended || !access.timeline.empty();
-    const backup::Verification found = expect_value(backup::verify(access.reader(), timeline));
-    fmt::print("{}: {} {} intact\n", timeline.info.name, found.objects,
-               found.objects == 1 ? "object is" : "objects are");
-    for (const absl::Status& fault : found.faults)
-      fmt::print("  {}: {}\n", is_needed ? "error" : "warning", message(fault));
-    for (const auto& [first, last] : found.ranges)
-      fmt::print("  restorable from {} to {}\n", first.text(), last.text());
-    is_sound = is_sound && (found.faults.empty() || !is_needed);
-    if (is_trial && is_needed && found.faults.empty()) try_restore(access, timeline);
-  }
-  fmt::print("Not checked: {}whether the backup equals the cluster (`holdfastctl backup verify`).\n",
-             is_trial ? "" : "the replay (--trial), and ");
-  if (!is_sound)
-    throw cli::Exit{
-        cli::kExitError, "the backup has lost restore points",
-        "Run `holdfastctl backup snapshot` to create a restore point that doesn't depend on older objects."};
-}
-
-// All members of a cluster must start at the same revision, but the default depends on the time.
-Revision choose_revision(const BackupFlags& options, const backup::Catalog& catalog) {
-  if (options.keeps_revision && options.new_revision != 0)
-    refuse_flags("specify either --keep-revision or --new-revision");
-  if (options.keeps_revision) return Revision(0);
-  const Revision fresh = backup::revision_for_restore(
-      catalog, options.access.manifest(), options.access.console.clock.unix_nanoseconds(), os::SystemRandom().next());
-  if (options.new_revision == 0 && !options.member.initial_cluster.contains(',')) return fresh;
-  const Revision given(static_cast<int64_t>(options.new_revision));
-  if (given < backup::revision_after(catalog))
-    refuse_flags(
-        fmt::format("all members must start at the same unused revision; give each --new-revision={}", fresh.value));
-  return given;
-}
-
-void restore_backup(BackupFlags& options) {
-  BackupAccess& access = options.access;
-  Console& console = access.console;
+void restore_backup(BackupAccess& access, offline::PointInTimeOptions options) {
   if (options.output.empty() == options.member.dir.path.empty()) refuse_flags("specify either --data-dir or --output");
-  const backup::RestoreTarget target = access.target();
+  options.timeline = access.timeline;
+  options.target = access.target();
   if (access.is_time_relative() && options.member.initial_cluster.contains(','))
     refuse_flags("all members must restore the same point in time; give each --to-time=" +
-                 utc_text(target.time.value_or(0)));
-  if (!options.output.empty() && expect_value(console.files.exists(options.output)))
-    throw cli::Exit{cli::kExitError, options.output + " exists already"};
-  const backup::Catalog catalog = access.read_catalog();
-  const backup::StoredTimeline& timeline = *expect_value(backup::choose_timeline(catalog, access.timeline, target));
-  const Revision revision = choose_revision(options, catalog);
-  backup::Restored restored;
-  Index last_index;
-  const auto restore_into = [&](const backup::RestoreWorkspace& place) {
-    restored = expect_value(backup::restore(access.reader(), place, timeline, target));
-    last_index = restored.machine->state().consistent_index();
-    if (!target.is_latest() && !restored.machine->has_auth())
-      fmt::print(stderr, "Warning: {}.\n", backup::kRestoredWithoutAuth);
-    restored.machine.reset();
-  };
+                 utc_text(options.target.time.value_or(0)));
+  net::SystemNameResolver names;
+  expect(offline::restore_backup(access.console.environment(), names, access, options));
+}
 
-  if (options.output.empty()) {
-    expect(create_data_directory(console, options.member, [&](cluster::MemberConfig config) {
-      RETURN_IF_ERROR(console.files.create_directories(config.snap_dir()));
-      const ScratchDirectory directory(console.files, config.snap_dir());
-      const backup::RestoreWorkspace place = access.place(directory);
-      restore_into(place);
-      RETURN_IF_ERROR(console.files.rename(place.database(), config.backend_path()));
-      RETURN_IF_ERROR(backup::write_backup_record(
-          console.files, config.member_dir(),
-          {.origin = {access.manifest().id, timeline.info.name, restored.restore_point.revision,
-                      catalog.back().info.name, console.clock.unix_nanoseconds()}}));
-      // The IDs are derived from the token, so neither the old members nor those from another restore point can join.
-      config.initial_cluster_token += fmt::format(" {} {} {}", timeline.info.name, last_index.value, revision.value);
-      return recovery::create_cluster(place.environment, config,
-                                      *expect_value(place.open_engine(config.backend_path())), revision);
-    }));
-  } else {
-    const ScratchDirectory directory(console.files, env::parent_of(options.output));
-    const backup::RestoreWorkspace place = access.place(directory);
-    restore_into(place);
-    const auto engine = expect_value(place.open_engine(place.database()));
-    if (revision)
-      expect(engine->commit([&](backend::Engine::Writer& writer) { recovery::raise_revision(writer, revision); }));
-    expect(write_snapshot(console, *engine, directory.path() + "/output"));
-    expect(access.reader().progress(""));
-    expect(env::rename_durably(console.files, directory.path() + "/output", options.output));
-  }
-  fmt::print("Restored {} from {}, after replaying {} entries.\n", restored.restore_point.text(), timeline.info.name,
-             restored.entries);
-  if (revision) fmt::print("The revision is now {}, and all older ones are compacted.\n", revision.value);
+void print_new_revision(BackupAccess& access) {
+  const backup::Catalog catalog = expect_value(access.read_catalog());
+  fmt::print(
+      "{}\n",
+      expect_value(offline::choose_revision(access.console.environment(), {}, catalog, access.manifest())).value);
 }
 
 }  // namespace
-
-ScratchDirectory::ScratchDirectory(env::FileSystem& files, const std::string& parent)
-    : files_(files), path_(parent + "/holdfast-restore-XXXXXX") {
-  if (mkdtemp(path_.data()) == nullptr)
-    throw cli::Exit{cli::kExitError, fmt::format("can't create a directory in {}: {}", parent, std::strerror(errno))};
-  handle_interrupts([](int) { is_interrupted = true; });
-}
-
-ScratchDirectory::~ScratchDirectory() {
-  warn_if_not_removed(files_.remove_all(path_));
-  handle_interrupts(SIG_DFL);
-}
 
 std::vector<cli::Flag> BackupAccess::store_flags() {
   std::vector<cli::Flag> flags = {{"backup-url", &url, "backup `URL` or directory, as in the server's --backup-url"},
@@ -268,38 +154,51 @@ backup::BackupReader BackupAccess::reader() {
 }
 
 // A named timeline needs no lineage, so an older manifest is good enough.
-backup::Catalog BackupAccess::read_catalog(bool is_key_optional) {
+absl::StatusOr<backup::Catalog> BackupAccess::open(Key key) {
   using enum backup::Trust;
-  const backup::UserKeys keys = expect_value(backup::load_keys(console.files, key_file_));
-  if (store_ == nullptr)
-    store_ = expect_value(
-        s3::open_restore_store(url, {.files = console.files, .clock = console.clock, .random = random_},
-                               [this](const std::string& error) { return show_progress("retrying: " + error); }));
-  auto opened = backup::open_repository(*store_, keys, is_key_optional && keys.empty() ? unverified : newest);
+  ASSIGN_OR_RETURN(const backup::UserKeys keys, backup::load_keys(console.files, key_file_));
+  if (store_ == nullptr) {
+    ASSIGN_OR_RETURN(store_, s3::open_restore_store(
+                                 url, {.files = console.files, .clock = console.clock, .random = console.random},
+                                 [this](const std::string& error) { return show_progress("retrying: " + error); }));
+  }
+  auto opened = backup::open_repository(*store_, keys, key == Key::optional && keys.empty() ? unverified : newest);
   if (backup::is_unusable(opened.status()) && !timeline.empty()) {
     console.log.warn(fmt::format("{}. Trying an older manifest, which may lack timelines and their revisions",
                                  message(opened.status())));
     opened = backup::open_repository(*store_, keys, readable);
   }
-  repository_ = expect_value(std::move(opened));
+  ASSIGN_OR_RETURN(repository_, std::move(opened));
   return backup::read_catalog(*store_, repository_);
 }
 
-backup::Restored BackupAccess::restore_temporarily(const backup::StoredTimeline& stored,
-                                                   const backup::RestoreTarget& to,
-                                                   const backup::ReplayOptions& options) {
+absl::StatusOr<backup::Restored> BackupAccess::restore_temporarily(const backup::StoredTimeline& stored,
+                                                                   const backup::RestoreTarget& to,
+                                                                   const backup::ReplayOptions& options) {
   const char* const temporary = std::getenv("TMPDIR");
-  const ScratchDirectory directory(console.files, temporary != nullptr && *temporary != 0 ? temporary : "/tmp");
-  return expect_value(backup::restore(reader(), place(directory), stored, to, options));
+  absl::StatusOr<backup::Restored> restored;
+  RETURN_IF_ERROR(in_workspace(temporary != nullptr && *temporary != 0 ? temporary : "/tmp", [&](const auto& place) {
+    restored = backup::restore(reader(), place, stored, to, options);
+    return restored.status();
+  }));
+  return restored;
 }
 
-backup::RestoreWorkspace BackupAccess::place(const ScratchDirectory& directory) {
-  return {console.wal_environment(), console.process,
-          [this](const std::string& path) {
-            return backend::open_lmdb_engine({.path = path, .sync = backend::Sync::no}, console.files, console.process,
-                                             console.log);
-          },
-          directory.path()};
+absl::Status BackupAccess::in_workspace(const std::string& parent,
+                                        absl::FunctionRef<absl::Status(const backup::RestoreWorkspace&)> work) {
+  std::string directory = parent + "/holdfast-restore-XXXXXX";
+  if (mkdtemp(directory.data()) == nullptr)
+    return absl::UnknownError(fmt::format("can't create a directory in {}: {}", parent, std::strerror(errno)));
+  handle_interrupts([](int) { is_interrupted = true; });
+  const absl::Cleanup remove = [&] {
+    console.environment().warn_if_not_removed(console.files.remove_all(directory));
+    handle_interrupts(SIG_DFL);
+  };
+  const auto open_engine = [this](const std::string& path) {
+    return backend::open_lmdb_engine({.path = path, .sync = backend::Sync::no}, console.files, console.process,
+                                     console.log);
+  };
+  return work({console.environment().wal_environment(), console.process, open_engine, directory});
 }
 
 std::function<void(const cli::Arguments&)> without_arguments(std::function<void()> run) {
@@ -321,15 +220,16 @@ cli::Command backup_command(const std::string& format) {
           "For a multi-member cluster, restore every member with the same --initial-cluster and --new-revision before "
           "you start any of them.",
       .flags = options->access.target_flags(),
-      .run = without_arguments([options] { restore_backup(*options); })};
-  restore.flags.emplace_back("output", &options->output, "snapshot `FILE` to create, which etcd can restore too");
-  restore.flags.emplace_back("data-dir", &options->member.dir.path, "data `DIRECTORY` to create");
-  restore.flags.emplace_back("keep-revision", &options->keeps_revision,
+      .run = without_arguments([options] { restore_backup(options->access, options->restore); })};
+  restore.flags.emplace_back("output", &options->restore.output,
+                             "snapshot `FILE` to create, which etcd can restore too");
+  restore.flags.emplace_back("data-dir", &options->restore.member.dir.path, "data `DIRECTORY` to create");
+  restore.flags.emplace_back("keep-revision", &options->restore.keeps_revision,
                              "don't raise the revision or compact; clients with a cache won't notice the restore");
   restore.flags.emplace_back(
-      "new-revision", &options->new_revision, 0, INT64_MAX / 4,
+      "new-revision", &options->restore.new_revision, 0, INT64_MAX / 4,
       "first `REVISION` of the new cluster; the default is one that no earlier restore has used");
-  for (cli::Flag& flag : new_member_flags(options->member)) restore.flags.push_back(std::move(flag));
+  for (cli::Flag& flag : new_member_flags(options->restore.member)) restore.flags.push_back(std::move(flag));
   cli::Command command{.usage = "backup <subcommand>",
                        .summary = "List, verify and restore a continuous backup",
                        .family_flags = options->access.store_flags()};
@@ -341,11 +241,14 @@ cli::Command backup_command(const std::string& format) {
        .summary = "Verify all backup objects, and show what can be restored",
        .flags = {{"trial", &options->is_trial,
                   "also restore the latest state in $TMPDIR from two snapshots, and compare the hashes"}},
-       .run = without_arguments([options] { verify_backup(options->access, options->is_trial); })},
+       .run = without_arguments([options] {
+         BackupAccess& access = options->access;
+         expect(offline::verify_backup(access.console.environment(), access, access.timeline,
+                                       options->is_trial ? offline::Trial::yes : offline::Trial::no));
+       })},
       {.usage = "new-revision",
        .summary = "Print an unused revision, for restoring several members",
-       .run = without_arguments(
-           [options] { fmt::print("{}\n", choose_revision(*options, options->access.read_catalog()).value); })},
+       .run = without_arguments([options] { print_new_revision(options->access); })},
       std::move(restore)};
   return command;
 }

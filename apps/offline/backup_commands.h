@@ -1,5 +1,5 @@
 // backup_command() creates the `holdfastutl backup` command. BackupAccess holds the flags that select a backup and a
-// restore point, and opens the backup for reading; `holdfastctl undo` uses it too. Errors throw cli::Exit.
+// restore point, and opens the backup for reading; `holdfastctl undo` uses it too. Invalid flags throw cli::Exit.
 #pragma once
 
 #include <memory>
@@ -7,29 +7,14 @@
 #include <vector>
 
 #include "apps/offline/console.h"
-#include "backup/restore.h"
 #include "cli/command_tree.h"
+#include "offline/readable_backup.h"
 
 namespace holdfast::utl {
 
-// A temporary directory in `parent`, deleted with this object. While it exists, the first SIGINT, SIGTERM or SIGHUP
-// doesn't terminate the process. Instead, work that uses BackupAccess::reader() fails with Cancelled, so that the
-// destructor can still delete the directory.
-class ScratchDirectory {
- public:
-  ScratchDirectory(env::FileSystem& files, const std::string& parent);
-  ScratchDirectory(const ScratchDirectory&) = delete;
-  ~ScratchDirectory();
-  const std::string& path() const { return path_; }
-
- private:
-  env::FileSystem& files_;
-  std::string path_;
-};
-
 // Usage: add store_flags() and, if needed, target_flags() to a command. Parsing stores their values in this object.
 // Call the other methods after parsing.
-class BackupAccess {
+class BackupAccess final : public offline::ReadableBackup {
  public:
   // Declares the flags that select the backup: --backup-url, --backup-key-file and --timeline.
   std::vector<cli::Flag> store_flags();
@@ -43,17 +28,22 @@ class BackupAccess {
   std::optional<int64_t> parse_time_or_age(const std::string& text) const;
   // True if --to-time is a duration before now, such as "15m", instead of a timestamp.
   bool is_time_relative() const;
-  // Reads the manifest, and lists all timelines, regardless of --timeline. The store is only read. With `is_key_optional`,
-  // an encrypted backup can be listed without its key, but then nothing is authenticated.
-  backup::Catalog read_catalog(bool is_key_optional = false);
-  // After read_catalog(). The reader prints its progress to standard error. This object must outlive it.
-  backup::BackupReader reader();
-  const backup::Manifest& manifest() const { return repository_.manifest; }
-  // Restores into $TMPDIR, whose files are gone once the result is.
-  backup::Restored restore_temporarily(const backup::StoredTimeline& stored, const backup::RestoreTarget& to,
-                                       const backup::ReplayOptions& options = {});
-  // Returns the workspace that backup::restore() needs to build the restored database inside `directory`.
-  backup::RestoreWorkspace place(const ScratchDirectory& directory);
+
+  // Like read_catalog(). An encrypted backup can be listed without its key, but then nothing is authenticated.
+  enum class Key : uint8_t { required, optional };
+  absl::StatusOr<backup::Catalog> open(Key key);
+  absl::StatusOr<backup::Catalog> read_catalog() override { return open(Key::required); }
+  const backup::Manifest& manifest() const override { return repository_.manifest; }
+  // The reader prints its progress to standard error. This object must outlive it.
+  backup::BackupReader reader() override;
+  // During `work`, the first SIGINT, SIGTERM or SIGHUP doesn't terminate the process. Instead, reader() fails with
+  // Cancelled, so that the directory can still be deleted.
+  absl::Status in_workspace(const std::string& parent,
+                            absl::FunctionRef<absl::Status(const backup::RestoreWorkspace&)> work) override;
+  // Uses $TMPDIR.
+  absl::StatusOr<backup::Restored> restore_temporarily(const backup::StoredTimeline& stored,
+                                                       const backup::RestoreTarget& to,
+                                                       const backup::ReplayOptions& options) override;
 
   Console console;
   // The values of --backup-url and --timeline. A backup can hold several timelines, each a series of snapshots and Raft
@@ -67,7 +57,7 @@ class BackupAccess {
   // meaning "latest".
   static constexpr std::string_view kUnset = "none";
   std::string key_file_, time_{kUnset}, revision_{kUnset};
-  os::SystemRandom random_;
+
   backup::Repository repository_;
   env::Instant shown_at_ = console.clock.now();
   std::unique_ptr<backup::ObjectStore> store_;

@@ -92,8 +92,4 @@ void StandardDialog::pause(env::Duration duration) {
   poll(nullptr, 0, static_cast<int>(duration / std::chrono::milliseconds(1)));
 }
 
-void warn_if_not_removed(const absl::Status& status) {
-  if (!status.ok()) Warnings().warn("failed to remove temporary files", {{"error", message(status)}});
-}
-
 }  // namespace holdfast::utl

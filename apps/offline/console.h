@@ -14,7 +14,7 @@
 #include "os/posix_file_system.h"
 #include "os/posix_host_files.h"
 #include "os/system.h"
-#include "wal/wal.h"
+#include "recovery/tool_environment.h"
 
 namespace holdfast::utl {
 
@@ -78,12 +78,12 @@ struct Console {
   env::NullMetrics metrics;
   os::PosixHostFiles host{log};
   StandardDialog dialog;
-  // How long to wait for a running member to release its data directory; 0: no limit (UTL-01).
+  os::SystemRandom random;
   env::Duration lock_timeout = std::chrono::seconds(10);
-  wal::WalEnvironment wal_environment() { return {files, clock, log, metrics}; }
-};
 
-// Prints a warning if removing temporary files has failed. They may hold a copy of the database.
-void warn_if_not_removed(const absl::Status& status);
+  recovery::ToolEnvironment environment() {
+    return {files, host, clock, random, process, metrics, log, dialog, lock_timeout};
+  }
+};
 
 }  // namespace holdfast::utl

@@ -2,14 +2,11 @@
 
 #include <algorithm>
 
-#include "apps/offline/backup_commands.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "monitor/usage_messages.h"
-#include "mvcc/key_index.h"
-#include "mvcc/key_value.h"
-#include "recovery/data_dir.h"
+#include "offline/file_usage.h"
 
 namespace holdfast::utl {
 
@@ -38,27 +35,6 @@ std::string row_json(const UsageRow& row) {
   if (row.is_limited())
     text += fmt::format(R"(,"limit_bytes":{},"only_warns":{})", row.limit_bytes(), row.only_warns());
   return text + "}";
-}
-
-// Holds the prefix's keys in memory, as a member does.
-holdfastpb::UsageResponse usage_in_file(Console& console, const std::string& path,
-                                        const holdfastpb::UsageRequest& request) {
-  const auto file = expect_value(open_database(console, path));
-  mvcc::KeyIndex index({});
-  mvcc::RevisionPair last;
-  expect(file->confirm(file->for_each(backend::Bucket::key, [&](const backend::DatabaseFile::Cursor& at) {
-    mvcc::RevisionKey id;
-    mvcc::KeyValueView pair;
-    if (!mvcc::decode_record(at.key(), at.value(), id, pair) || id.revision.main <= 0 || id.revision <= last)
-      return absl::DataLossError("a record of bucket \"key\" can't be decoded");
-    last = id.revision;
-    const mvcc::KeyIndex::Record record{id.revision, id.tombstone, pair.create_revision.value, pair.version,
-                                        pair.value.size()};
-    if (pair.key.starts_with(request.prefix())) index.restore(&pair.key, &record, 1, [](const auto&) {});
-    return absl::OkStatus();
-  })));
-  limits::StopToken never(limits::kOwnRequest);
-  return expect_value(monitor::build_usage_response(index, {}, request, never));
 }
 
 }  // namespace
@@ -125,8 +101,10 @@ cli::Command du_command(Console& console, const std::string& format) {
             if (arguments.empty() || arguments.size() > 2)
               throw cli::Exit{cli::kExitBadArguments, "du needs a file, optionally followed by a prefix"};
             const auto render = output_format(format) == Format::json ? usage_json : usage_text;
-            fmt::print("{}", render(usage_in_file(console, arguments[0],
-                                                  options->request(arguments.size() > 1 ? arguments[1] : ""))));
+            fmt::print(
+                "{}",
+                render(expect_value(offline::usage_in_file(
+                    console.environment(), arguments[0], options->request(arguments.size() > 1 ? arguments[1] : "")))));
           }};
 }
 

@@ -1,12 +1,6 @@
 #include "recovery/data_dir.h"
 
-#include <fcntl.h>
-#include <poll.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
 #include <algorithm>
-#include <filesystem>
 #include <optional>
 #include <set>
 
@@ -26,33 +20,32 @@
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
 #include "membership/version.h"
-#include "startup/data_repair.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"
 
-namespace holdfast::utl {
+namespace holdfast::recovery {
 
 namespace {
 
 using backend::Bucket;
 
-constexpr int kLockPollMilliseconds = 50;
+constexpr env::Duration kLockPollInterval = std::chrono::milliseconds(50);
 
 // Repeats `attempt` while it returns Unavailable.
 template <class Attempt>
-auto when_unlocked(Console& console, Attempt attempt) {
-  const env::Instant end = console.clock.now() + console.lock_timeout;
+auto when_unlocked(const ToolEnvironment& tool, Attempt attempt) {
+  const env::Instant end = tool.clock.now() + tool.lock_timeout;
   while (true) {
     auto result = attempt();
     if (!absl::IsUnavailable(result.status())) return result;
-    if (console.lock_timeout.count() != 0 && console.clock.now() >= end) return result;
-    poll(nullptr, 0, kLockPollMilliseconds);
+    if (tool.lock_timeout.count() != 0 && tool.clock.now() >= end) return result;
+    tool.dialog.pause(kLockPollInterval);
   }
 }
 
 // Returns NotFound if the directory has no database at all.
-absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
-  const auto found = datadir::find_databases(console.files, dir.paths());
+absl::StatusOr<bool> belongs_to_etcd(const ToolEnvironment& tool, const DataDir& dir) {
+  const auto found = datadir::find_databases(tool.files, dir.paths());
   if (!found.ok()) return found.status();
   if (found->backend.empty() == found->has_etcd_database) return found->has_etcd_database;
   if (found->has_etcd_database)
@@ -63,21 +56,21 @@ absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
       fmt::format("{} isn't a data directory: there is no database in {}", dir.path, dir.paths().snap_dir()));
 }
 
-absl::StatusOr<std::unique_ptr<env::File>> lock_log(Console& console, const DataDir& dir) {
-  if (!wal::exists(console.files, dir.paths().wal_path()).value_or(true))
+absl::StatusOr<std::unique_ptr<env::File>> lock_log(const ToolEnvironment& tool, const DataDir& dir) {
+  if (!wal::exists(tool.files, dir.paths().wal_path()).value_or(true))
     return failed_precondition(
         fmt::format("there is no WAL in {}; use --wal-dir if the WAL is elsewhere", dir.paths().wal_path()));
-  return datadir::lock_log(console.wal_environment(), dir.paths());
+  return datadir::lock_log(tool.wal_environment(), dir.paths());
 }
 
-absl::StatusOr<std::unique_ptr<backend::Engine>> open_backend(Console& console, const DataDir& dir) {
-  RETURN_IF_ERROR(datadir::finish_conversion(console.wal_environment(), dir.paths()));
-  return backend::open_lmdb_engine({.path = dir.paths().backend_path()}, console.files, console.process, console.log);
+absl::StatusOr<std::unique_ptr<backend::Engine>> open_backend(const ToolEnvironment& tool, const DataDir& dir) {
+  RETURN_IF_ERROR(datadir::finish_conversion(tool.wal_environment(), dir.paths()));
+  return backend::open_lmdb_engine({.path = dir.paths().backend_path()}, tool.files, tool.process, tool.log);
 }
 
-absl::Status write_database(Console& console, backend::Engine::Reader& state, const std::string& path) {
-  RETURN_IF_ERROR(console.files.remove_all(path));
-  auto file = console.files.open(path, env::OpenMode::create);
+absl::Status write_database(const ToolEnvironment& tool, backend::Engine::Reader& state, const std::string& path) {
+  RETURN_IF_ERROR(tool.files.remove_all(path));
+  auto file = tool.files.open(path, env::OpenMode::create);
   if (!file.ok()) return file.status();
   backend::BboltWriter writer(state);
   std::string piece(1 << 20, '\0');
@@ -87,7 +80,7 @@ absl::Status write_database(Console& console, backend::Engine::Reader& state, co
     RETURN_IF_ERROR((*file)->write_at(written, std::string_view(piece).substr(0, *size)));
   RETURN_IF_ERROR(size.status());
   RETURN_IF_ERROR((*file)->settle());  // so that the verification reads from the disk
-  const auto result = backend::open_database_file(console.files, path);
+  const auto result = backend::open_database_file(tool.files, path);
   return result.ok() ? (*result)->verify().status() : result.status();
 }
 
@@ -95,22 +88,22 @@ absl::Status write_database(Console& console, backend::Engine::Reader& state, co
 std::string temporary_database(const DataDir& dir) { return dir.paths().backend_path() + ".tmp-holdfast"; }
 
 // Writes the engine's state as etcd's database, atomically.
-absl::Status replace_etcd_database(Console& console, const DataDir& dir, backend::Engine& engine) {
-  RETURN_IF_ERROR(write_bbolt_file(console, engine, temporary_database(dir)));
-  return env::rename_durably(console.files, temporary_database(dir), dir.paths().backend_path());
+absl::Status replace_etcd_database(const ToolEnvironment& tool, const DataDir& dir, backend::Engine& engine) {
+  RETURN_IF_ERROR(write_bbolt_file(tool, engine, temporary_database(dir)));
+  return env::rename_durably(tool.files, temporary_database(dir), dir.paths().backend_path());
 }
 
 // Copies etcd's database into an engine whose files are unlinked. The WAL must be locked.
-absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(Console& console, const DataDir& dir) {
-  const auto source = open_database(console, dir.paths().backend_path());
+absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(const ToolEnvironment& tool, const DataDir& dir) {
+  const auto source = open_database(tool, dir.paths().backend_path());
   if (!source.ok()) return source.status();
   const std::string path = dir.paths().backend_path() + ".tmp-lmdb";
-  RETURN_IF_ERROR(console.files.remove_all(path));
+  RETURN_IF_ERROR(tool.files.remove_all(path));
   auto engine =
-      backend::open_lmdb_engine({.path = path, .sync = backend::Sync::no}, console.files, console.process, console.log);
+      backend::open_lmdb_engine({.path = path, .sync = backend::Sync::no}, tool.files, tool.process, tool.log);
   const absl::Status status = engine.ok() ? backend::import_database(**source, **engine) : engine.status();
-  warn_if_not_removed(console.files.remove_all(path));
-  backend::remove_helper_files(console.files, path);
+  tool.warn_if_not_removed(tool.files.remove_all(path));
+  backend::remove_helper_files(tool.files, path);
   if (!status.ok()) return status;
   return engine;
 }
@@ -121,17 +114,16 @@ struct LockedDatabase {
   std::unique_ptr<backend::Engine> engine;  // for etcd, a copy
 };
 
-absl::StatusOr<LockedDatabase> lock_database(Console& console, const DataDir& dir) {
-  const auto is_etcd = belongs_to_etcd(console, dir);
+absl::StatusOr<LockedDatabase> lock_database(const ToolEnvironment& tool, const DataDir& dir) {
+  const auto is_etcd = belongs_to_etcd(tool, dir);
   if (!is_etcd.ok()) return is_etcd.status();
   LockedDatabase database;
   if (*is_etcd) {
-    auto log = when_unlocked(console, [&] { return lock_log(console, dir); });
+    auto log = when_unlocked(tool, [&] { return lock_log(tool, dir); });
     if (!log.ok()) return log.status();
     database.etcd_log = *std::move(log);
   }
-  auto engine =
-      *is_etcd ? copy_etcd_database(console, dir) : when_unlocked(console, [&] { return open_backend(console, dir); });
+  auto engine = *is_etcd ? copy_etcd_database(tool, dir) : when_unlocked(tool, [&] { return open_backend(tool, dir); });
   if (!engine.ok()) return engine.status();
   database.engine = *std::move(engine);
   return database;
@@ -155,9 +147,9 @@ absl::StatusOr<membership::RaftCluster> read_members(backend::Engine::Reader& st
 
 // Writes a snapshot at the current index. Older versions of etcd then don't read earlier WAL entries, whose types they
 // may not know.
-absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine::Reader& state,
+absl::Status note_snapshot(const ToolEnvironment& tool, const DataDir& dir, backend::Engine::Reader& state,
                            raft::SnapshotMetadata at) {
-  auto opened = wal::Wal::open_newest(console.wal_environment(), {}, dir.paths().wal_path(), {}, wal::omit_all);
+  auto opened = wal::Wal::open_newest(tool.wal_environment(), {}, dir.paths().wal_path(), {}, wal::omit_all);
   if (!opened.ok()) return opened.status();
   RETURN_IF_ERROR(datadir::check_log_reaches(opened->from.index + opened->contents.entries.size(), at.index));
   auto metadata = wal::decode_metadata(opened->contents.metadata);
@@ -167,7 +159,7 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   if (at.index <= opened->from.index) return opened->wal->close();
   at.conf_state = cluster->conf_state();
   raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(*cluster)), at};
-  wal::Snapshotter snapshotter(console.wal_environment(), dir.paths().snap_dir());
+  wal::Snapshotter snapshotter(tool.wal_environment(), dir.paths().snap_dir());
   RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
   RETURN_IF_ERROR(opened->wal->save_snapshot({at.index, at.term, at.conf_state}));
   // A snapshot is valid only up to the WAL's commit index. All applied entries are committed.
@@ -231,57 +223,57 @@ StoredState read_stored_state(backend::Engine& engine) {
   return stored;
 }
 
-absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine& engine) {
+absl::Status note_snapshot(const ToolEnvironment& tool, const DataDir& dir, backend::Engine& engine) {
   const raft::SnapshotMetadata at = read_stored_state(engine).at;
   const auto state = engine.make_reader();
   state->begin();
-  absl::Status status = note_snapshot(console, dir, *state, at);
+  absl::Status status = note_snapshot(tool, dir, *state, at);
   state->end();
   return status;
 }
 
 // etcd rejects a gap between segments, and wouldn't keep the witness current. The WAL must be locked.
-absl::Status prepare_log_for_etcd(Console& console, const cluster::MemberConfig& paths) {
+absl::Status prepare_log_for_etcd(const ToolEnvironment& tool, const cluster::MemberConfig& paths) {
   NullLogger quiet;
-  const auto segments = wal::list_segments(console.files, quiet, paths.wal_path());
+  const auto segments = wal::list_segments(tool.files, quiet, paths.wal_path());
   RETURN_IF_ERROR(segments.status());
   const uint64_t first = wal::newest_run(*segments).front().sequence;
   for (const wal::SegmentName& name : *segments)
-    if (name.sequence < first) RETURN_IF_ERROR(console.files.remove(paths.wal_path() + "/" + name.text()));
-  for (const wal::SegmentName& name : wal::list_replaced_segments(console.files, paths.wal_path()))
-    RETURN_IF_ERROR(console.files.remove(fmt::format("{}/{}{}", paths.wal_path(), name.text(), wal::kReplacedSuffix)));
-  RETURN_IF_ERROR(console.files.sync_directory(paths.wal_path()));
-  RETURN_IF_ERROR(console.files.remove_all(paths.witness_path()));
-  return console.files.sync_directory(paths.member_dir());
+    if (name.sequence < first) RETURN_IF_ERROR(tool.files.remove(paths.wal_path() + "/" + name.text()));
+  for (const wal::SegmentName& name : wal::list_replaced_segments(tool.files, paths.wal_path()))
+    RETURN_IF_ERROR(tool.files.remove(fmt::format("{}/{}{}", paths.wal_path(), name.text(), wal::kReplacedSuffix)));
+  RETURN_IF_ERROR(tool.files.sync_directory(paths.wal_path()));
+  RETURN_IF_ERROR(tool.files.remove_all(paths.witness_path()));
+  return tool.files.sync_directory(paths.member_dir());
 }
 
 // The steps of a takeover in reverse, so that Holdfast can start after each (datadir/takeover.h).
-absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabase database, Index applied) {
+absl::Status convert_to_etcd(const ToolEnvironment& tool, const DataDir& dir, LockedDatabase database, Index applied) {
   const std::string interim = dir.paths().interim_backend_path();
   const std::string kept = fmt::format("{}.kept-{:016x}", interim, applied.value);
-  RETURN_IF_ERROR(lock_log(console, dir).status());
-  const absl::Status written = write_bbolt_file(console, *database.engine, temporary_database(dir));
+  RETURN_IF_ERROR(lock_log(tool, dir).status());
+  const absl::Status written = write_bbolt_file(tool, *database.engine, temporary_database(dir));
   if (absl::IsResourceExhausted(written))
     return absl::ResourceExhaustedError(
         fmt::format("{}. The copy of the database needs about {}; the directory is still in Holdfast's format",
                     message(written), human_bytes(database.engine->used_bytes())));
   RETURN_IF_ERROR(written);
-  const absl::Cleanup remove_copy = [&] { warn_if_not_removed(console.files.remove_all(temporary_database(dir))); };
-  RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
-  const auto log = lock_log(console, dir);
+  const absl::Cleanup remove_copy = [&] { tool.warn_if_not_removed(tool.files.remove_all(temporary_database(dir))); };
+  RETURN_IF_ERROR(note_snapshot(tool, dir, *database.engine));
+  const auto log = lock_log(tool, dir);
   if (!log.ok()) return log.status();
-  RETURN_IF_ERROR(prepare_log_for_etcd(console, dir.paths()));
-  RETURN_IF_ERROR(env::rename_durably(console.files, dir.paths().backend_path(), interim));
-  RETURN_IF_ERROR(env::rename_durably(console.files, temporary_database(dir), dir.paths().backend_path()));
-  RETURN_IF_ERROR(env::rename_durably(console.files, interim, kept));
+  RETURN_IF_ERROR(prepare_log_for_etcd(tool, dir.paths()));
+  RETURN_IF_ERROR(env::rename_durably(tool.files, dir.paths().backend_path(), interim));
+  RETURN_IF_ERROR(env::rename_durably(tool.files, temporary_database(dir), dir.paths().backend_path()));
+  RETURN_IF_ERROR(env::rename_durably(tool.files, interim, kept));
   database.engine.reset();
-  backend::remove_helper_files(console.files, dir.paths().backend_path());
-  fmt::print("{} is now in etcd's format; the Holdfast database is kept as {}\n", dir.path, kept);
+  backend::remove_helper_files(tool.files, dir.paths().backend_path());
+  tool.print("{} is now in etcd's format; the Holdfast database is kept as {}\n", dir.path, kept);
   return absl::OkStatus();
 }
 
 // Without free space for a copy, it reclaims space as a member does (backend/backend_maintenance.h).
-absl::Status repack(backend::Engine& engine) {
+absl::Status repack(const ToolEnvironment& tool, backend::Engine& engine) {
   absl::Status copied = engine.defragment();
   if (!absl::IsResourceExhausted(copied)) return copied;
   absl::StatusOr<bool> punched = false;
@@ -289,19 +281,18 @@ absl::Status repack(backend::Engine& engine) {
   if (!punched.ok()) return absl::IsUnimplemented(punched.status()) ? copied : punched.status();
   absl::Status again = engine.defragment();
   if (!absl::IsResourceExhausted(again)) return again;
-  fmt::print(stderr, "the free pages were returned to the file system, but the others weren't repacked: {}\n",
-             message(again));
+  tool.note("the free pages were returned to the file system, but the others weren't repacked: {}\n", message(again));
   return absl::OkStatus();
 }
 
 // The WAL can't be opened while it is locked. The database is read again afterwards, because etcd may have run in
 // between.
-absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, LockedDatabase& database) {
-  RETURN_IF_ERROR(datadir::check_log_of_etcd(console.wal_environment(), dir.paths()));
+absl::Status prepare_etcd_downgrade(const ToolEnvironment& tool, const DataDir& dir, LockedDatabase& database) {
+  RETURN_IF_ERROR(datadir::check_log_of_etcd(tool.wal_environment(), dir.paths()));
   database.etcd_log.reset();
-  RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
+  RETURN_IF_ERROR(note_snapshot(tool, dir, *database.engine));
   database.engine.reset();
-  auto again = lock_database(console, dir);
+  auto again = lock_database(tool, dir);
   if (again.ok()) database = *std::move(again);
   return again.status();
 }
@@ -327,45 +318,46 @@ absl::Status check_may_vote(env::FileSystem& files, const cluster::MemberConfig&
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path) {
+absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(const ToolEnvironment& tool,
+                                                                     const std::string& path) {
   if (("/" + path).ends_with("/member/snap/db"))
     RETURN_IF_ERROR(
-        datadir::check_data_format(console.files, {.data_dir = env::parent_of(env::parent_of(env::parent_of(path)))}));
-  if (("/" + path).ends_with("/db") && !console.files.exists(path).value_or(true)) {
+        datadir::check_data_format(tool.files, {.data_dir = env::parent_of(env::parent_of(env::parent_of(path)))}));
+  if (("/" + path).ends_with("/db") && !tool.files.exists(path).value_or(true)) {
     const std::string early = path.substr(0, path.size() - 2) + "holdfast.lmdb";
-    if (console.files.exists(early).value_or(true)) return backend::open_database_file(console.files, early);
+    if (tool.files.exists(early).value_or(true)) return backend::open_database_file(tool.files, early);
   }
-  return backend::open_database_file(console.files, path);
+  return backend::open_database_file(tool.files, path);
 }
 
-cluster::OpenBackendFile backend_reader(Console& console) {
-  return [&console](const std::string& path) { return backend::open_lmdb_file(console.files, path); };
+cluster::OpenBackendFile backend_reader(const ToolEnvironment& tool) {
+  return [&files = tool.files](const std::string& path) { return backend::open_lmdb_file(files, path); };
 }
 
-absl::Status defragment(Console& console, const DataDir& dir) {
-  const auto owners = console.host.preserve_owners(dir.directories());
-  const auto database = lock_database(console, dir);
+absl::Status defragment(const ToolEnvironment& tool, const DataDir& dir) {
+  const auto owners = tool.host.preserve_owners(dir.directories());
+  const auto database = lock_database(tool, dir);
   if (!database.ok()) return database.status();
-  if (!database->etcd_log) RETURN_IF_ERROR(datadir::store_data_format(console.files, dir.paths()));
+  if (!database->etcd_log) RETURN_IF_ERROR(datadir::store_data_format(tool.files, dir.paths()));
   absl::Status status =
-      database->etcd_log ? replace_etcd_database(console, dir, *database->engine) : repack(*database->engine);
+      database->etcd_log ? replace_etcd_database(tool, dir, *database->engine) : repack(tool, *database->engine);
   if (status.ok() && !database->engine->corruption().empty())
-    fmt::print(stderr, "the database still has corrupt records; see `holdfastutl check`\n");
-  if (status.ok()) fmt::print(stderr, "finished defragmenting directory {}\n", dir.path);
+    tool.note("the database still has corrupt records; see `holdfastutl check`\n");
+  if (status.ok()) tool.note("finished defragmenting directory {}\n", dir.path);
   return status;
 }
 
-absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const MigrateOptions& options) {
+absl::Status migrate_to_etcd(const ToolEnvironment& tool, const DataDir& dir, const MigrateOptions& options) {
   const auto target = parse_target_version(options);
   if (!target.ok()) return target.status();
-  RETURN_IF_ERROR(datadir::check_same_cluster(console.wal_environment(), dir.paths()));
-  const auto owners = console.host.preserve_owners(dir.directories());
-  auto database = lock_database(console, dir);
+  RETURN_IF_ERROR(datadir::check_same_cluster(tool.wal_environment(), dir.paths()));
+  const auto owners = tool.host.preserve_owners(dir.directories());
+  auto database = lock_database(tool, dir);
   if (!database.ok()) return database.status();
-  RETURN_IF_ERROR(check_may_vote(console.files, dir.paths()));
+  RETURN_IF_ERROR(check_may_vote(tool.files, dir.paths()));
   // A missing WAL is reported later, with advice about --wal-dir.
-  if (wal::exists(console.files, dir.paths().wal_path()).value_or(true))
-    if (const absl::Status log = datadir::check_log_intact(console.files, dir.paths()); !log.ok())
+  if (wal::exists(tool.files, dir.paths().wal_path()).value_or(true))
+    if (const absl::Status log = datadir::check_log_intact(tool.files, dir.paths()); !log.ok())
       return make_status(
           log.code(),
           fmt::format("{}. Nothing was changed. `holdfastutl check {}` says whether a start repairs the WAL",
@@ -382,65 +374,25 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
         "`holdfastctl downgrade enable`, one minor version at a time",
         version.major_minor(), stored.cluster.major_minor()));
   absl::Status status;
-  if (is_etcd && version < stored.version) status = prepare_etcd_downgrade(console, dir, *database);
+  if (is_etcd && version < stored.version) status = prepare_etcd_downgrade(tool, dir, *database);
   if (status.ok() && changes) status = set_storage_version(*database->engine, version);
-  if (status.ok() && changes && is_etcd) status = replace_etcd_database(console, dir, *database->engine);
-  if (status.ok() && !is_etcd) status = convert_to_etcd(console, dir, *std::move(database), stored.at.index);
+  if (status.ok() && changes && is_etcd) status = replace_etcd_database(tool, dir, *database->engine);
+  if (status.ok() && !is_etcd) status = convert_to_etcd(tool, dir, *std::move(database), stored.at.index);
   if (!status.ok()) return status;
-  RETURN_IF_ERROR(datadir::store_cluster_of_database(console.files, dir.paths(), {}));  // etcd wouldn't keep it current
+  RETURN_IF_ERROR(datadir::store_cluster_of_database(tool.files, dir.paths(), {}));  // etcd wouldn't keep it current
   const char* changed = options.force ? "forcefully set storage version" : "updated storage version";
-  fmt::print(stderr, "{}\t{{\"storage-version\": \"{}\"}}\n", changes ? changed : "storage version up-to-date",
-             version.major_minor());
+  tool.note("{}\t{{\"storage-version\": \"{}\"}}\n", changes ? changed : "storage version up-to-date",
+            version.major_minor());
   return absl::OkStatus();
 }
 
-absl::Status check(Console& console, const DataDir& dir) {
-  const auto found = datadir::check_data_directory(console.wal_environment(), dir.paths(), backend_reader(console));
-  if (!found.ok()) return found.status();
-  fmt::print("{} is a data directory of {}.\n", dir.path, found->is_etcd ? "etcd" : "Holdfast");
-  if (absl::IsAborted(found->database)) return found->database;
-  if (found->is_in_use) fmt::print("A member is running there. These results apply once it has stopped.\n");
-  if (found->log.ok())
-    fmt::print("WAL: good. It starts from the snapshot at entry {}, and ends at entry {}. Committed: {}. Term: {}.\n",
-               found->snapshot.value, found->last.value, found->state.commit.value, found->state.term.value);
-  else
-    fmt::print("WAL: can't be used. {}\n", message(found->log));
-  if (found->database.ok())
-    fmt::print("Database: good. It contains the entries up to {}.\n", found->applied.value);
-  else
-    fmt::print("Database: can't be used. {}\n", message(found->database));
-  if (!found->other_state.ok())
-    fmt::print("One of its two meta pages is unusable, and is repaired from the WAL at startup. {}\n",
-               message(found->other_state));
-  if (!found->both.ok()) fmt::print("WAL and database don't belong together: {}\n", message(found->both));
-  if (const absl::Status& log = found->log.ok() ? found->both : found->log;
-      !found->is_etcd && startup::is_repairable(log) && !backend::is_corruption(log)) {
-    if (found->is_in_use)
-      return failed_precondition("the WAL is corrupt. Keep the member running, and repair it with `holdfastctl scrub`");
-    const auto repair = startup::predict_log_repair(console.wal_environment(), dir.paths());
-    fmt::print("{}.\n", repair.ok() ? "A start would " + *repair : message(repair.status()));
-    return failed_precondition(repair.ok() ? "a start would need a repair" : "a start would fail");
-  }
-  const bool may_be_repaired = !found->is_etcd && found->log.ok() &&
-                               (backend::is_corruption(found->database) || backend::is_corruption(found->both));
-  if (may_be_repaired)
-    fmt::print("The member repairs this automatically if another Holdfast member is running. Otherwise: {}.\n",
-               startup::advice_without_peers(dir.paths()));
-  if (!found->can_start())
-    return failed_precondition(may_be_repaired ? "a start would fail or need a repair" : "a start would fail");
-  if (found->is_etcd)
-    RETURN_IF_ERROR(datadir::check_space_for_takeover(console.files, dir.paths(), found->takeover_bytes));
-  fmt::print("A start {}.\n", found->is_etcd ? "would convert the directory and succeed" : "would succeed");
-  return absl::OkStatus();
-}
-
-absl::Status write_bbolt_file(Console& console, backend::Engine& engine, const std::string& path) {
+absl::Status write_bbolt_file(const ToolEnvironment& tool, backend::Engine& engine, const std::string& path) {
   const auto state = engine.make_reader();
   state->begin();
-  absl::Status status = write_database(console, *state, path);
+  absl::Status status = write_database(tool, *state, path);
   state->end();
-  if (!status.ok()) warn_if_not_removed(console.files.remove_all(path));
+  if (!status.ok()) tool.warn_if_not_removed(tool.files.remove_all(path));
   return status;
 }
 
-}  // namespace holdfast::utl
+}  // namespace holdfast::recovery

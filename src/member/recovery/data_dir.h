@@ -1,5 +1,5 @@
-// These functions open, defragment, convert and check the data directory of a Holdfast or etcd member. If a member is
-// running in the directory, the functions that write wait up to Console::lock_timeout for it to stop, and otherwise
+// These functions open, defragment and convert the data directory of a Holdfast or etcd member. If a member is
+// running in the directory, the functions that write wait up to ToolEnvironment::lock_timeout for it to stop, and otherwise
 // return Unavailable.
 #pragma once
 
@@ -8,11 +8,11 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "apps/offline/console.h"
 #include "backend/database_file.h"
 #include "cluster/member_config.h"
+#include "recovery/tool_environment.h"
 
-namespace holdfast::utl {
+namespace holdfast::recovery {
 
 struct DataDir {
   std::string path;     // --data-dir
@@ -23,12 +23,13 @@ struct DataDir {
 
 // Opens a snapshot, or the database of etcd or Holdfast, for reading. If `path` names a file `db` that doesn't exist,
 // opens holdfast.lmdb in the same directory, the name that early Holdfast versions used.
-absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path);
-// Returns a function that opens a Holdfast (LMDB) database file for reading. `console` must outlive the function.
-cluster::OpenBackendFile backend_reader(Console& console);
+absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(const ToolEnvironment& tool,
+                                                                     const std::string& path);
+// Returns a function that opens a Holdfast (LMDB) database file for reading. `tool.files` must outlive it.
+cluster::OpenBackendFile backend_reader(const ToolEnvironment& tool);
 
 // Implements `defrag`: rewrites the database without its free pages, in the format that it has (UTL-02).
-absl::Status defragment(Console& console, const DataDir& dir);
+absl::Status defragment(const ToolEnvironment& tool, const DataDir& dir);
 
 // Implements `migrate`: converts a data directory back to etcd's format. The backend is written as a bbolt file,
 // member/snap/db. A .snap file and a WAL record state that it contains everything up to its index; they include the
@@ -47,13 +48,9 @@ struct MigrateOptions {
   std::string target_version;
   bool force = false;  // accepts a version that this binary doesn't know, and a database from before 3.5
 };
-absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const MigrateOptions& options);
-
-// Implements `check DIR`: prints whether a member can start in a Holdfast or etcd data directory, and what is corrupt.
-// Returns an error if startup would fail.
-absl::Status check(Console& console, const DataDir& dir);
+absl::Status migrate_to_etcd(const ToolEnvironment& tool, const DataDir& dir, const MigrateOptions& options);
 
 // Writes the engine's state as an etcd database, and fsyncs it. Replaces a file at `path`.
-absl::Status write_bbolt_file(Console& console, backend::Engine& engine, const std::string& path);
+absl::Status write_bbolt_file(const ToolEnvironment& tool, backend::Engine& engine, const std::string& path);
 
-}  // namespace holdfast::utl
+}  // namespace holdfast::recovery

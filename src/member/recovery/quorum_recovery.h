@@ -1,11 +1,30 @@
-// Implements `recover DIR...`: disaster recovery after quorum loss. Creates a single-member cluster from the surviving
-// data directories, which it only reads. It first prints what is kept and what is lost, and prompts for confirmation.
+// recover() is disaster recovery after quorum loss. It creates a single-member cluster from the surviving data
+// directories, which it only reads. It first prints what is kept and what is lost, and asks for confirmation.
 #pragma once
 
-#include "cli/command_tree.h"
+#include <cstdint>
+#include <string>
+#include <vector>
 
-namespace holdfast::utl {
+#include "recovery/tool_environment.h"
 
-cli::Command recover_command();
+namespace holdfast::recovery {
 
-}  // namespace holdfast::utl
+// The flags of `holdfastutl recover`.
+struct RecoverOptions {
+  std::string data_dir = "recovered.etcd";
+  std::vector<std::string> old_wal_dirs;
+  std::string name;
+  std::vector<std::string> peer_urls;
+  uint64_t bump_revision = 1'000'000'000;
+  bool yes = false;
+  bool dry_run = false;
+  bool drop_corrupt = false;
+  bool disable_auth = false;
+};
+
+// Returns InvalidArgument for contradicting options. After an error, nothing of the new member is left.
+absl::Status recover(const ToolEnvironment& tool, const RecoverOptions& options,
+                     const std::vector<std::string>& directories);
+
+}  // namespace holdfast::recovery

@@ -1,5 +1,7 @@
-// These functions implement the commands that read a snapshot file: `snapshot status`, `snapshot restore` and `hashkv`.
+// These functions read, check and write snapshot files. They also read the database files of Holdfast and etcd.
 #pragma once
+
+#include <openssl/types.h>
 
 #include <cstdint>
 #include <memory>
@@ -10,13 +12,12 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "apps/offline/console.h"
 #include "backend/database_file.h"
 #include "backend/engine.h"
-#include "cli/command_tree.h"
 #include "recovery/data_dir.h"
+#include "recovery/tool_environment.h"
 
-namespace holdfast::utl {
+namespace holdfast::recovery {
 
 // Reads the records in the bucket `key` of a database file, in order of revision.
 
@@ -38,8 +39,7 @@ struct HashKv {
 };
 // `revision` 0 means the latest. Returns OutOfRange with etcd's text if the revision is compacted or in the future.
 // Holds all keys in memory.
-absl::StatusOr<HashKv> hash_kv(Console& console, const std::string& path, int64_t revision);
-std::vector<Value> values_of(const HashKv& hash);
+absl::StatusOr<HashKv> hash_kv(const ToolEnvironment& tool, const std::string& path, int64_t revision);
 
 // Implements `snapshot status FILE` (UTL-03; etcdutl snapshot status): reads and checks a database file of Holdfast or
 // etcd.
@@ -51,38 +51,31 @@ struct SnapshotStatus {
   int64_t total_bytes = 0;
   std::string version;  // storage version; empty before 3.6
 };
-absl::StatusOr<SnapshotStatus> snapshot_status(Console& console, const std::string& path);
-std::vector<Value> values_of(const SnapshotStatus& status);
+absl::StatusOr<SnapshotStatus> snapshot_status(const ToolEnvironment& tool, const std::string& path);
 
-// Implements `snapshot restore FILE` (UTL-04..UTL-06; etcdutl snapshot restore): creates the data directory of one
-// member of a new cluster from a snapshot of Holdfast or etcd. Run it for each member with the same --initial-cluster.
-struct RestoreOptions {
-  std::string file;
-  DataDir dir;  // empty path: {name}.etcd
-  std::string name = "default";
-  std::string initial_cluster = "default=http://localhost:2380";
-  std::string token = "etcd-cluster";
-  std::string advertise_peer_urls = "http://localhost:2380";
-  bool skip_hash_check = false;
-  uint64_t bump_revision = 0;   // added to the revision, so that it is higher than any that the old cluster reached
-  bool mark_compacted = false;  // required with bump_revision: old revisions count as compacted, so old watches fail
-};
-
-// Returns InvalidArgument for contradicting options, DataLoss for a corrupt file, and otherwise errors with etcd's
-// texts.
-absl::Status restore_snapshot(Console& console, RestoreOptions options);
-cli::Command restore_command();
-// The flags for the new member's name, WAL directory and cluster.
-std::vector<cli::Flag> new_member_flags(RestoreOptions& options);
-// Validates the new member's settings in `options`, checks that its directories are empty, and calls `write` to fill
-// them. If `write` fails or throws, the files that it has created are removed.
-absl::Status create_data_directory(Console& console, const RestoreOptions& options,
-                                   absl::FunctionRef<absl::Status(const cluster::MemberConfig&)> write);
 // Writes the engine's state as an etcd snapshot, with its hash.
-absl::Status write_snapshot(Console& console, backend::Engine& engine, const std::string& path);
+absl::Status write_snapshot(const ToolEnvironment& tool, backend::Engine& engine, const std::string& path);
 
 // Returns an error if a member couldn't load the file's records. A file isn't rejected merely because a newer etcd
 // version wrote it.
-absl::Status check_records(backend::DatabaseFile& file);
+absl::Status check_records(const ToolEnvironment& tool, backend::DatabaseFile& file);
 
-}  // namespace holdfast::utl
+// Checks the SHA-256 at the end of a snapshot. A database file that was copied from a data directory has none.
+enum class Digest : uint8_t { required, optional };
+absl::Status check_digest(const ToolEnvironment& tool, const std::string& path, Digest digest);
+
+// Checks that SHA-256 while a snapshot is being downloaded.
+class SnapshotStreamCheck {
+ public:
+  SnapshotStreamCheck();
+  void add(std::string_view bytes);
+  // Call it once, after the last bytes. Errors: DataLoss.
+  absl::Status finish();
+
+ private:
+  std::unique_ptr<EVP_MD_CTX, void (*)(EVP_MD_CTX*)> context_;
+  std::string held_;  // the last bytes, which may be the hash
+  uint64_t bytes_ = 0;
+};
+
+}  // namespace holdfast::recovery

@@ -1,0 +1,35 @@
+// These functions create the data directory of one member of a new cluster.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "absl/functional/function_ref.h"
+#include "recovery/data_dir.h"
+
+namespace holdfast::offline {
+
+// Implements `snapshot restore FILE` (UTL-04..UTL-06; etcdutl snapshot restore): creates the data directory of one
+// member of a new cluster from a snapshot of Holdfast or etcd. Run it for each member with the same --initial-cluster.
+struct RestoreOptions {
+  std::string file;
+  recovery::DataDir dir;  // empty path: {name}.etcd
+  std::string name = "default";
+  std::string initial_cluster = "default=http://localhost:2380";
+  std::string token = "etcd-cluster";
+  std::string advertise_peer_urls = "http://localhost:2380";
+  bool skip_hash_check = false;
+  uint64_t bump_revision = 0;   // added to the revision, so that it is higher than any that the old cluster reached
+  bool mark_compacted = false;  // required with bump_revision: old revisions count as compacted, so old watches fail
+};
+
+// Returns InvalidArgument for contradicting options, DataLoss for a corrupt file, and otherwise errors with etcd's
+// texts.
+absl::Status restore_snapshot(const recovery::ToolEnvironment& tool, env::NameResolver& names, RestoreOptions options);
+// Validates the new member's settings in `options`, checks that its directories are empty, and calls `write` to fill
+// them. If `write` fails, the files that it has created are removed.
+absl::Status create_data_directory(const recovery::ToolEnvironment& tool, env::NameResolver& names,
+                                   const RestoreOptions& options,
+                                   absl::FunctionRef<absl::Status(const cluster::MemberConfig&)> write);
+
+}  // namespace holdfast::offline

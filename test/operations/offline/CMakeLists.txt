@@ -1,0 +1,1 @@
+holdfast_test(offline_test SOURCES offline_test.cc DEPENDS offline os)
