@@ -103,12 +103,9 @@ void print_new_revision(BackupAccess& access) {
 }  // namespace
 
 std::vector<cli::Flag> BackupAccess::store_flags() {
-  std::vector<cli::Flag> flags = {{"backup-url", &url, "backup `URL` or directory, as in the server's --backup-url"},
-                                  {"backup-key-file", &key_file_, "encryption key `FILE`, if the backup is encrypted"},
-                                  {"timeline", &timeline, "use only the backup timeline `NAME`"},
-                                  {"history", &timeline, "the former name of --timeline"}};
-  flags.back().hidden = true;
-  return flags;
+  return {{"backup-url", &url, "backup `URL` or directory, as in the server's --backup-url"},
+          {"backup-key-file", &key_file_, "encryption key `FILE`, if the backup is encrypted"},
+          {"timeline", &timeline, "use only the backup timeline `NAME`"}};
 }
 
 std::vector<cli::Flag> BackupAccess::target_flags() {
