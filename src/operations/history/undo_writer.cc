@@ -1,4 +1,4 @@
-#include "apps/holdfastctl/undo_writer.h"
+#include "history/undo_writer.h"
 
 #include <set>
 

@@ -1,10 +1,10 @@
 // `holdfastctl history` lists when keys were created, changed and deleted, from the cluster's history and its backup.
 #include <algorithm>
 
-#include "apps/holdfastctl/cluster_past.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
 #include "base/text.h"
+#include "history/cluster_past.h"
 
 namespace holdfast::ctl {
 

@@ -1,4 +1,4 @@
-#include "apps/holdfastctl/namespace_plan.h"
+#include "history/namespace_plan.h"
 
 #include <algorithm>
 #include <utility>

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "apps/holdfastctl/undo_writer.h"
+#include "history/undo_writer.h"
 #include "mvcc/key_value.h"
 
 namespace holdfast::ctl {

@@ -1,4 +1,4 @@
-#include "apps/holdfastctl/cluster_past.h"
+#include "history/cluster_past.h"
 
 #include <algorithm>
 

@@ -5,14 +5,14 @@
 #include <map>
 #include <set>
 
-#include "apps/holdfastctl/cluster_past.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/namespace_plan.h"
-#include "apps/holdfastctl/undo_writer.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "client/key_prefix.h"
 #include "fmt/format.h"
+#include "history/cluster_past.h"
+#include "history/namespace_plan.h"
+#include "history/undo_writer.h"
 #include "kubernetes/kubernetes_object.h"
 #include "kubernetes/object_keys.h"
 
