@@ -66,6 +66,7 @@ std::string advice(const absl::Status& status, const std::string& program, const
 }
 
 constexpr std::string_view kPrefix = "ETCDCTL_", kOwnPrefix = "HOLDFASTCTL_";
+constexpr char kRelayedPayload[] = "holdfast/relayed";
 // ETCDCTL_API chose between two versions until etcd 3.5, and many scripts still set it. The others belong to `watch`.
 constexpr std::string_view kNotFlags[] = {"ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"};
 
@@ -302,6 +303,16 @@ void CommandContext::fail(const absl::Status& status, int exit_code, std::string
   if (is(status, EtcdError::auth_failed)) exit_code = cli::kExitBadConnection;
   throw cli::Exit{exit_code, fmt::format(fmt::runtime(form), error_text(status)),
                   advice(status, program_, options_.endpoints)};
+}
+
+absl::Status CommandContext::relayed(absl::Status status) {
+  status.SetPayload(kRelayedPayload, absl::Cord());
+  return status;
+}
+
+void CommandContext::expect(absl::Status status, std::string_view form) {
+  if (status.ErasePayload(kRelayedPayload)) fail(status, cli::kExitError, form);
+  utl::expect(status);
 }
 
 void write(std::string_view text) {

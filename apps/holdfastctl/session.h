@@ -113,6 +113,22 @@ class CommandContext {
   }
   [[noreturn]] void fail(const absl::Status& status, int exit_code = cli::kExitError, std::string_view form = "{}");
 
+  // A library passes on the errors of calls that it makes through an interface. relayed() and relay() mark these, so that expect()
+  // and result() exit with them like fail(), and with all others like utl::expect().
+  static absl::Status relayed(absl::Status status);
+  template <class Request>
+  absl::StatusOr<client::ResponseTo<Request>> relay(const Request& request, const client::CallOptions& call_options) {
+    auto response = client().call(request, call_options);
+    if (!response.ok()) return relayed(response.status());
+    return response;
+  }
+  void expect(absl::Status status, std::string_view form = "{}");
+  template <class Result>
+  Result result(absl::StatusOr<Result> outcome, std::string_view form = "{}") {
+    expect(outcome.status(), form);
+    return *std::move(outcome);
+  }
+
   // Prints a response. `simple` makes the text for the format "simple".
   template <class Response>
   void print(const Response& response, const std::function<std::string()>& simple) {

@@ -2,7 +2,10 @@
 
 #include <algorithm>
 
-namespace holdfast::ctl {
+#include "base/errors.h"
+#include "fmt/format.h"
+
+namespace holdfast::history {
 
 namespace {
 
@@ -23,17 +26,16 @@ void merge_response(const holdfastpb::RevisionAtResponse& from, holdfastpb::Revi
 
 }  // namespace
 
-MemberClocks::MemberClocks(CommandContext& session, bool whole_cluster) : session_(session) {
-  for (const std::string& endpoint : session.endpoints(false)) sources_.push_back({endpoint, true});
-  if (!whole_cluster) return;
-  const auto list = session.client().call(pb::MemberListRequest(), session.short_call());
+MemberClocks::MemberClocks(const PastSources& past) : past_(past) {
+  for (const std::string& endpoint : past.endpoints) sources_.push_back({endpoint, true});
+  if (!past.asks_all_members) return;
+  const auto list = past.cluster.members();
   if (!list.ok()) return;
   for (const pb::Member& member : list->members()) {
     if (member.clienturls().empty() || std::ranges::count(sources_, member.clienturls(0), &Source::endpoint) != 0)
       continue;
     // From here, an advertised URL such as localhost:2379 may lead to another cluster.
-    const auto status =
-        session.client().call(pb::StatusRequest(), {.timeout = kOtherMemberTimeout, .endpoint = member.clienturls(0)});
+    const auto status = past.cluster.status(member.clienturls(0), kOtherMemberTimeout);
     if (status.ok() && status->header().cluster_id() == list->header().cluster_id() &&
         member.id() != list->header().member_id())
       sources_.push_back({member.clienturls(0), false});
@@ -49,13 +51,12 @@ holdfastpb::RevisionAtResponse MemberClocks::query(int64_t time, const std::vect
     merged.add_unix_times_ns(0);
   }
   for (const Source& source : std::exchange(sources_, {})) {
-    client::CallOptions options = session_.short_call(source.endpoint);
-    if (!source.is_given) options.timeout = kOtherMemberTimeout;
-    if (const auto response = session_.client().call(request, options); response.ok()) {
+    const env::Duration timeout = source.is_given ? past_.timeout : kOtherMemberTimeout;
+    if (const auto response = past_.cluster.revision_at(request, source.endpoint, timeout); response.ok()) {
       merge_response(*response, merged);
       sources_.push_back(source);
     } else if (source.is_given && !absl::IsUnimplemented(response.status())) {
-      fmt::print(stderr, "warning: {}: {}\n", source.endpoint, error_text(response.status()));
+      past_.dialog.note(fmt::format("warning: {}: {}\n", source.endpoint, past_.cluster.explain(response.status())));
     }
   }
   return merged;
@@ -73,19 +74,19 @@ std::vector<Ancestor> lineage_of(const backup::Catalog& catalog, std::string nam
   return lineage;
 }
 
-backup::Catalog wait_for_backup(utl::BackupAccess& access, const std::string& current,
-                                const backup::RestoreTarget& target) {
+absl::StatusOr<backup::Catalog> wait_for_backup(const PastSources& past, const std::string& current,
+                                                const backup::RestoreTarget& target) {
   constexpr int kSecondsMax = 30;
   const auto is_behind = [&](const backup::StoredTimeline& each) {
     return each.info.name == current && each.head() != nullptr &&
            !target.is_reached_at({each.last_time(), each.head()->reached.revision});
   };
   for (int seconds = 0;; ++seconds) {
-    backup::Catalog catalog = utl::expect_value(access.read_catalog());
-    if (seconds == kSecondsMax || !access.timeline.empty() || std::ranges::none_of(catalog, is_behind)) return catalog;
-    if (seconds == 0) fmt::print(stderr, "Waiting for the backup to catch up.\n");
-    wait_for(std::chrono::seconds(1));
+    ASSIGN_OR_RETURN(backup::Catalog catalog, past.backup->read_catalog());
+    if (seconds == kSecondsMax || !past.timeline.empty() || std::ranges::none_of(catalog, is_behind)) return catalog;
+    if (seconds == 0) past.dialog.note("Waiting for the backup to catch up.\n");
+    past.dialog.pause(std::chrono::seconds(1));
   }
 }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::history

@@ -4,16 +4,14 @@
 #include <string>
 #include <vector>
 
-#include "apps/holdfastctl/cluster_report.h"
-#include "apps/offline/backup_commands.h"
+#include "history/past_sources.h"
 
-namespace holdfast::ctl {
+namespace holdfast::history {
 
-// Asks the given endpoints which revision was current when. `whole_cluster` adds the members' advertised URLs. That is
-// the user's choice, because they receive the credentials, and may lead to a clone with the same cluster ID.
+// Asks the members which revision was current when.
 class MemberClocks {
  public:
-  MemberClocks(CommandContext& session, bool whole_cluster);
+  explicit MemberClocks(const PastSources& past);
   // Merges their responses. A member that fails isn't asked again.
   holdfastpb::RevisionAtResponse query(int64_t time, const std::vector<int64_t>& revisions = {});
 
@@ -22,7 +20,7 @@ class MemberClocks {
     std::string endpoint;
     bool is_given;
   };
-  CommandContext& session_;
+  const PastSources& past_;
   std::vector<Source> sources_;
 };
 
@@ -34,7 +32,7 @@ struct Ancestor {
 std::vector<Ancestor> lineage_of(const backup::Catalog& catalog, std::string name);
 
 // Reads the catalog, after waiting up to 30 seconds for the timeline `current` to reach `target`.
-backup::Catalog wait_for_backup(utl::BackupAccess& access, const std::string& current,
-                                const backup::RestoreTarget& target);
+absl::StatusOr<backup::Catalog> wait_for_backup(const PastSources& past, const std::string& current,
+                                                const backup::RestoreTarget& target);
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::history

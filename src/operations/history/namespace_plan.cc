@@ -6,7 +6,7 @@
 #include "kubernetes/kubernetes_object.h"
 #include "kubernetes/object_keys.h"
 
-namespace holdfast::ctl {
+namespace holdfast::history {
 
 namespace {
 
@@ -235,4 +235,4 @@ std::string namespace_refusal(const NamespaceState& state, bool may_merge) {
 
 NamespacePlan plan_namespace(const NamespaceState& state) { return NamespacePlanner(state).run(); }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::history

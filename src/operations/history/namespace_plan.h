@@ -9,7 +9,7 @@
 #include "history/undo_writer.h"
 #include "mvcc/key_value.h"
 
-namespace holdfast::ctl {
+namespace holdfast::history {
 
 using StoredObjects = std::map<std::string, mvcc::KeyValue>;
 struct NamespaceState {
@@ -31,4 +31,4 @@ struct NamespacePlan {
 };
 NamespacePlan plan_namespace(const NamespaceState& state);
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::history

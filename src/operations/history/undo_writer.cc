@@ -2,12 +2,13 @@
 
 #include <set>
 
+#include "base/advice.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "limits/prefix_rules.h"
 
-namespace holdfast::ctl {
+namespace holdfast::history {
 
 namespace {
 
@@ -43,36 +44,38 @@ void add_undo_write(const UndoWrite& change, pb::TxnRequest& txn) {
 
 struct UndoWriter {
   // Bisects a rejected batch until the offending keys are isolated.
-  void commit(std::span<const UndoWrite> batch) {
+  absl::Status commit(std::span<const UndoWrite> batch) {
     pb::TxnRequest txn;
     for (const UndoWrite& each : batch) add_undo_write(each, txn);
-    const auto response = session.client().call(txn, session.short_call());
+    const auto response = cluster.txn(txn);
     const absl::Status& status = response.status();
     if (response.ok() && response->succeeded()) {
       for (const UndoWrite& each : batch) changed.insert(each.key);
     } else if (!response.ok() && !absl::IsInvalidArgument(status) && !is(status, EtcdError::lease_not_found) &&
                !message(status).contains("larger than max")) {
-      fail(error_text(status),
-           is(status, EtcdError::no_space) || limits::is_quota_refusal(status) ? kNoSpaceAdvice : "");
+      return fail(cluster.explain(status),
+                  is(status, EtcdError::no_space) || limits::is_quota_refusal(status) ? kNoSpaceAdvice : "");
     } else if (batch.size() > 1) {
-      commit(batch.first(batch.size() / 2));
-      commit(batch.subspan(batch.size() / 2));
+      RETURN_IF_ERROR(commit(batch.first(batch.size() / 2)));
+      RETURN_IF_ERROR(commit(batch.subspan(batch.size() / 2)));
     } else if (!response.ok() || batch[0].on_conflict != UndoWrite::OnConflict::ignore) {
       const std::string why =
           fmt::format("{}: {}", go_quote(batch[0].key), response.ok() ? "it has changed meanwhile" : message(status));
-      if (batch[0].on_conflict == UndoWrite::OnConflict::stop) fail(why, "");
-      write(fmt::format("  left    {}\n", why));
+      if (batch[0].on_conflict == UndoWrite::OnConflict::stop) return fail(why, "");
+      dialog.print(fmt::format("  left    {}\n", why));
       ++left;
     }
+    return absl::OkStatus();
   }
 
-  [[noreturn]] void fail(const std::string& why, std::string_view advice) const {
-    throw cli::Exit{cli::kExitError, why,
-                    fmt::format("At least {} keys are changed. For the rest, run the command with {}.{}",
-                                changed.size(), resume_flags, advice)};
+  absl::Status fail(const std::string& why, std::string_view advice) const {
+    return with_advice(absl::AbortedError(why),
+                       fmt::format("At least {} keys are changed. For the rest, run the command with {}.{}",
+                                   changed.size(), resume_flags, advice));
   }
 
-  CommandContext& session;
+  LiveCluster& cluster;
+  env::Dialog& dialog;
   const std::string& resume_flags;
   std::set<std::string_view> changed = {};
   size_t left = 0;
@@ -80,20 +83,21 @@ struct UndoWriter {
 
 }  // namespace
 
-size_t commit_undo(CommandContext& session, std::span<const UndoWrite> writes, const std::string& resume_flags) {
-  write(fmt::format("If this is interrupted, run the command with {}.\n", resume_flags));
-  UndoWriter writer{session, resume_flags};
+absl::StatusOr<size_t> commit_undo(LiveCluster& cluster, env::Dialog& dialog, std::span<const UndoWrite> writes,
+                                   const std::string& resume_flags) {
+  dialog.print(fmt::format("If this is interrupted, run the command with {}.\n", resume_flags));
+  UndoWriter writer{cluster, dialog, resume_flags};
   for (int stage = 0; !writes.empty();) {
     if (std::exchange(stage, writes[0].stage) != writes[0].stage) {
-      if (writer.left > 0) writer.fail("the remaining keys may depend on those that were left", "");
-      wait_for(std::chrono::seconds(1));
+      if (writer.left > 0) return writer.fail("the remaining keys may depend on those that were left", "");
+      dialog.pause(std::chrono::seconds(1));
     }
     const size_t count = undo_batch_size(writes);
-    writer.commit(writes.first(count));
+    RETURN_IF_ERROR(writer.commit(writes.first(count)));
     writes = writes.subspan(count);
   }
-  write(fmt::format("Keys changed: {}\n", writer.changed.size()));
+  dialog.print(fmt::format("Keys changed: {}\n", writer.changed.size()));
   return writer.left;
 }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::history

@@ -5,13 +5,19 @@
 #include <span>
 #include <string>
 
-#include "apps/holdfastctl/session.h"
+#include "history/past_sources.h"
 #include "mvcc/key_value.h"
 
-namespace holdfast::ctl {
+namespace holdfast::history {
 
 struct UndoWrite {
-  enum class OnConflict : uint8_t { report, ignore, overwrite, stop };
+  // What happens if the key has changed since `seen`.
+  enum class OnConflict : uint8_t {
+    report,     // it is left as it is, and printed
+    ignore,     // it is left as it is
+    overwrite,  // it is written anyway
+    stop        // the undo fails
+  };
   std::string action;  // as it is shown
   std::string key;
   std::optional<std::string> value;  // empty: delete
@@ -23,8 +29,9 @@ struct UndoWrite {
   bool joins_previous = false;  // in one transaction, if they fit
 };
 
-// Returns the number of keys that were left as they are, after printing each. Other errors throw cli::Exit, with the
+// Returns the number of keys that were left as they are, after printing each. Other errors carry the
 // advice to run the command again with `resume_flags`.
-size_t commit_undo(CommandContext& session, std::span<const UndoWrite> writes, const std::string& resume_flags);
+absl::StatusOr<size_t> commit_undo(LiveCluster& cluster, env::Dialog& dialog, std::span<const UndoWrite> writes,
+                                   const std::string& resume_flags);
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::history
