@@ -9,9 +9,9 @@
 
 #include "absl/status/status.h"
 #include "apps/holdfastctl/session.h"
-#include "apps/holdfastctl/state_comparison.h"
 #include "cluster/member_status.h"
 #include "doctor/report.h"
+#include "doctor/state_comparison.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
 

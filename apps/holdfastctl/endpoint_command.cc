@@ -5,10 +5,10 @@
 
 #include "absl/strings/str_join.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/state_comparison.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/table.h"
+#include "doctor/state_comparison.h"
 #include "fmt/format.h"
 #include "json/reader.h"
 

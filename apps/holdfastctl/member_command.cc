@@ -6,10 +6,10 @@
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
-#include "apps/holdfastctl/member_changes.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/table.h"
+#include "doctor/member_replacement.h"
 #include "fmt/format.h"
 
 namespace holdfast::ctl {

@@ -1,4 +1,4 @@
-#include "apps/holdfastctl/state_comparison.h"
+#include "doctor/state_comparison.h"
 
 #include <algorithm>
 #include <future>

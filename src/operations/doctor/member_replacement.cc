@@ -1,4 +1,4 @@
-#include "apps/holdfastctl/member_changes.h"
+#include "doctor/member_replacement.h"
 
 #include <algorithm>
 #include <optional>
