@@ -1,9 +1,7 @@
 #include <array>
 #include <atomic>
-#include <cmath>
 #include <cstdio>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <thread>
@@ -16,6 +14,7 @@
 #include "base/mutex.h"
 #include "base/random.h"
 #include "base/text.h"
+#include "doctor/load_check.h"
 #include "fmt/format.h"
 
 namespace holdfast::ctl {
@@ -64,37 +63,6 @@ Load find_load(const std::string& name, const std::array<Load, 4>& loads) {
   throw cli::Exit{cli::kExitBadFeature, fmt::format("unknown load option {}", name), "The loads are s, m, l and xl."};
 }
 
-struct Statistics {
-  int64_t puts = 0;
-  double seconds = 0;  // of all puts together
-  double slowest = 0;
-  double squares = 0;
-  std::map<std::string, int64_t> errors;
-
-  void add(const absl::Status& status, double took) {
-    if (!status.ok()) {
-      ++errors[error_text(status)];
-      return;
-    }
-    ++puts;
-    seconds += took;
-    squares += took * took;
-    slowest = std::max(slowest, took);
-  }
-  void add(const Statistics& other) {
-    puts += other.puts;
-    seconds += other.seconds;
-    squares += other.squares;
-    slowest = std::max(slowest, other.slowest);
-    for (const auto& [error, count] : other.errors) errors[error] += count;
-  }
-  double deviation() const {
-    if (puts == 0) return 0;
-    const double mean = seconds / static_cast<double>(puts);
-    return std::sqrt(std::max(0.0, squares / static_cast<double>(puts) - mean * mean));
-  }
-};
-
 struct Puts {
   std::string prefix;
   size_t key_bytes, value_bytes;
@@ -103,20 +71,20 @@ struct Puts {
   std::function<bool(int64_t n)> next;
 };
 
-Statistics put_all(CommandContext& session, const Puts& puts) {
+doctor::LoadStatistics put_all(CommandContext& session, const Puts& puts) {
   client::Client& client = session.client();
   const std::string value(puts.value_bytes, '\0');
   std::atomic<int64_t> taken{0};
   Mutex mutex;
-  Statistics all;  // guarded by `mutex`
+  doctor::LoadStatistics all;  // guarded by `mutex`
   const auto run = [&](uint64_t seed) {
     Random random(seed);
-    Statistics own;
+    doctor::LoadStatistics own;
     for (int64_t n = taken++; puts.next(n); n = taken++) {
       const std::string key = fmt::format("{}{:0{}}", puts.prefix, random.next(), puts.key_bytes);
       const Clock::time_point began = Clock::now();
       const absl::Status put = client.put(key, value).status();
-      own.add(put, std::chrono::duration<double>(Clock::now() - began).count());
+      own.add(put.ok() ? "" : error_text(put), env::in_seconds(Clock::now() - began));
     }
     const MutexLock lock(mutex);
     all.add(own);
@@ -169,16 +137,8 @@ void clean_up(CommandContext& session, const CheckOptions& options) {
   }
 }
 
-bool report_errors(const Statistics& statistics) {
-  if (statistics.errors.empty()) return true;
-  std::string text = "FAIL: too many errors\n";
-  for (const auto& [error, count] : statistics.errors) text += fmt::format("FAIL: ERROR({}) -> {}\n", error, count);
-  write(text);
-  return false;
-}
-
-Statistics put_all_at_rate(CommandContext& session, const std::string& prefix, const PerfLoad& load,
-                           const Interruption& interruption) {
+doctor::LoadStatistics put_all_at_rate(CommandContext& session, const std::string& prefix, const PerfLoad& load,
+                                       const Interruption& interruption) {
   ProgressLine progress;
   Mutex mutex;  // of `progress`
   const Clock::time_point began = Clock::now();
@@ -200,26 +160,15 @@ void check_performance(CommandContext& session, const CheckOptions& options) {
   require_no_keys(session, options.prefix);
 
   const Clock::time_point began = Clock::now();
-  const Statistics statistics = put_all_at_rate(session, options.prefix, load, interruption);
+  const doctor::LoadStatistics statistics = put_all_at_rate(session, options.prefix, load, interruption);
   const double rate =
       static_cast<double>(statistics.puts) / std::chrono::duration<double>(Clock::now() - began).count();
   clean_up(session, options);
   if (interruption.requested()) throw cli::Exit{cli::kExitInterrupted, "interrupted", ""};
 
-  bool passed = report_errors(statistics);
-  const auto judge = [&](bool good, const std::string& pass, const std::string& fail) {
-    write(good ? "PASS: " + pass : fail);
-    passed = passed && good;
-  };
-  const int whole_rate = static_cast<int>(rate) + 1;
-  judge(rate / static_cast<double>(load.puts_per_second) > 0.9, fmt::format("Throughput is {} writes/s\n", whole_rate),
-        fmt::format("FAIL: Throughput too low: {} writes/s\n", whole_rate));
-  judge(statistics.slowest <= 0.5, fmt::format("Slowest request took {:f}s\n", statistics.slowest),
-        fmt::format("Slowest request took too long: {:f}s\n", statistics.slowest));
-  judge(statistics.deviation() <= 0.1, fmt::format("Stddev is {:f}s\n", statistics.deviation()),
-        fmt::format("Stddev too high: {:f}s\n", statistics.deviation()));
-  write(passed ? "PASS\n" : "FAIL\n");
-  if (!passed) throw cli::Exit{cli::kExitError, "", ""};
+  const doctor::LoadVerdict verdict = doctor::judge_load(statistics, rate, load.puts_per_second);
+  write(verdict.text);
+  if (!verdict.has_passed) throw cli::Exit{cli::kExitError, "", ""};
 }
 
 double memory_of(CommandContext& session, std::string_view when) {
@@ -240,7 +189,7 @@ void check_data_scale(CommandContext& session, const CheckOptions& options) {
       fmt::format("Start data scale check for work load [{} key-value pairs, 1024 bytes per key-value, {} concurrent "
                   "clients].\n",
                   load.puts, load.clients));
-  Statistics statistics;
+  doctor::LoadStatistics statistics;
   {
     ProgressLine progress;
     Mutex mutex;
@@ -258,7 +207,8 @@ void check_data_scale(CommandContext& session, const CheckOptions& options) {
   const double after = interrupted ? 0 : memory_of(session, "after");
   clean_up(session, options);
   if (interrupted) throw cli::Exit{cli::kExitInterrupted, "interrupted", ""};
-  if (!report_errors(statistics)) throw cli::Exit{cli::kExitError, "", ""};
+  write(statistics.errors_text());
+  if (!statistics.errors.empty()) throw cli::Exit{cli::kExitError, "", ""};
   write(fmt::format("PASS: Approximate system memory used : {:.2f} MB.\n", (after - before) / (1024 * 1024)));
 }
 

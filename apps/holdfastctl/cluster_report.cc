@@ -14,10 +14,13 @@
 
 #include "absl/strings/ascii.h"
 #include "apps/holdfastctl/http_page.h"
+#include "apps/holdfastctl/session_members.h"
 #include "apps/offline/du_command.h"
 #include "base/errors.h"
 #include "base/url.h"
 #include "doctor/diagnosis.h"
+#include "doctor/state_comparison.h"
+#include "doctor/survey_rules.h"
 #include "fmt/format.h"
 #include "net/resolver.h"
 
@@ -27,16 +30,7 @@ namespace {
 
 using doctor::least_difference;
 using doctor::parse_metrics;
-
-// Returns how far the server's clock is ahead. Its response has the time in full seconds.
-std::optional<double> clock_ahead(const http::HttpResponse& response, double requested_at, double responded_at) {
-  const auto date = response.field("Date");
-  std::tm parts{};
-  if (!date || strptime(std::string(*date).c_str(), "%a, %d %b %Y %H:%M:%S GMT", &parts) == nullptr)
-    return std::nullopt;
-  const auto earliest = static_cast<double>(timegm(&parts));
-  return least_difference(earliest, earliest + 1, requested_at, responded_at);
-}
+using doctor::with_cause;
 
 double unix_time() {
   const auto now = std::chrono::system_clock::now().time_since_epoch();
@@ -78,24 +72,6 @@ std::optional<int> certificate_days(const Url& url, env::Duration timeout) {
   return seconds < 0 ? days - 1 : days;
 }
 
-// etcd exports a series for a peer only once that peer has connected.
-std::optional<std::set<MemberId>> connected_by_metrics(const std::map<std::string, double>& metrics) {
-  if (!metrics.contains("etcd_server_has_leader")) return std::nullopt;
-  constexpr std::string_view kRemote = "Remote=\"";
-  std::set<MemberId> connected;
-  for (const auto& [name, value] : metrics)
-    if (const size_t at = name.find(kRemote);
-        name.starts_with("etcd_network_active_peers{") && at != std::string::npos && value > 0)
-      connected.insert(MemberId(std::strtoull(&name[at + kRemote.size()], nullptr, 16)));
-  return connected;
-}
-
-// A call without a connection ends with DEADLINE_EXCEEDED, which hides the reason.
-absl::Status with_cause(const absl::Status& status) {
-  const std::string reason = client::connection_error(status);
-  return reason.empty() ? status : absl::UnavailableError(reason);
-}
-
 // Reads what a member exposes without gRPC, and so without a login.
 void read_pages(const client::Options& options, env::Duration timeout, doctor::MemberReport& report) {
   const auto urls = parse_urls(report.endpoint);
@@ -114,17 +90,11 @@ void read_pages(const client::Options& options, env::Duration timeout, doctor::M
   const double requested_at = unix_time();
   const auto version = get_page(report.endpoint, "/version", options, timeout);
   if (!version.ok()) return;
-  report.clock_ahead = clock_ahead(*version, requested_at, unix_time());
+  report.clock_ahead =
+      doctor::clock_ahead_by_date(std::string(version->field("Date").value_or("")), requested_at, unix_time());
   auto page = get_page(report.endpoint, "/metrics", options, timeout);
   if (!page.ok() || page->status != 200) return;
-  // A load balancer may have led this connection to another member.
-  if (report.responds() && page->body.contains("etcd_server_id{") &&
-      page->body.find(doctor::id_metric(report.status.header().member_id())) == std::string::npos)
-    return;
-  report.metrics_page = std::move(page->body);
-  report.metrics = parse_metrics(report.metrics_page);
-
-  report.connected = connected_by_metrics(report.metrics);
+  if (!doctor::add_metrics(std::move(page->body), report)) return;
   // Each watcher that starts in the past is behind for a moment.
   constexpr const char* kSlowWatchers = "etcd_debugging_mvcc_slow_watcher_total";
   if (report.metrics[kSlowWatchers] == 0) return;
@@ -157,9 +127,7 @@ absl::Status inspect_member(CommandContext& session, doctor::MemberReport& repor
   for (const holdfastpb::Finding& each : report.inspection.findings())
     findings.push_back(
         {cluster::parse_severity(each.severity()), each.id(), each.problem(), each.meaning(), each.advice()});
-  if (report.status.errors().empty() &&
-      (report.status.dbsizequota() <= 0 || report.status.dbsize() < report.status.dbsizequota() / 2))
-    return absl::OkStatus();
+  if (!doctor::may_be_full(report.status)) return absl::OkStatus();
   report.usage = session.client()
                      .call(utl::DuOptions{.rows = 3, .revised_keys = 1}.request(""), call)
                      .value_or(holdfastpb::UsageResponse());
@@ -209,9 +177,7 @@ doctor::MemberReport probe(CommandContext& session, const client::Options& optio
   };
   ask(session.client());
   read_pages(options, session.options().command_timeout, report);
-  // A member of another cluster refuses the token, or waits for the entry that made it.
-  if (!report.responds() && !options.password.empty() && !is(report.error, EtcdError::auth_failed) &&
-      report.metrics_show_leader().value_or(false)) {
+  if (!options.password.empty() && doctor::may_need_own_login(report)) {
     client::Options there = options;
     there.endpoints = {url};
     client::Client own_login(std::move(there));
@@ -233,10 +199,7 @@ std::vector<doctor::MemberReport> probe_endpoints(CommandContext& session, const
 // Queries the best-informed endpoints. A learner rejects MemberList, but a Holdfast learner reports the members in its
 // status.
 absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std::vector<doctor::MemberReport> given) {
-  std::ranges::stable_sort(given, std::greater(), [](const doctor::MemberReport& each) {
-    return std::tuple(each.responds(), !absl::IsUnavailable(each.error), each.status.leader() != 0,
-                      each.status.raftappliedindex());
-  });
+  doctor::sort_by_knowledge(given);
   absl::Status failure;
   for (const doctor::MemberReport& each : given) {
     failure.Update(each.error);
@@ -257,36 +220,6 @@ absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std
   return failure.ok() ? absl::UnavailableError("no endpoint was given") : failure;
 }
 
-bool is_response_of(const doctor::MemberReport& report, const pb::Member& member, uint64_t cluster) {
-  return report.responds() && report.status.header().member_id() == member.id() &&
-         report.status.header().cluster_id() == cluster;
-}
-
-// Prefers a given endpoint, because this machine may be unable to reach the advertised URLs. Another member may respond
-// at those, for example if all advertise localhost.
-doctor::MemberReport reach(CommandContext& session, const client::Options& options, const pb::Member& member,
-                           uint64_t cluster, const std::vector<doctor::MemberReport>& given) {
-  std::optional<doctor::MemberReport> first;
-  for (const doctor::MemberReport& each : given) {
-    if (!is_response_of(each, member, cluster)) continue;
-    if (!each.metrics.empty()) return each;
-    first = each;
-  }
-  for (const std::string& url : member.clienturls()) {
-    const auto known = std::ranges::find(given, url, &doctor::MemberReport::endpoint);
-    doctor::MemberReport report = known != given.end() ? *known : probe(session, options, url);
-    if (is_response_of(report, member, cluster)) return report;
-    const pb::ResponseHeader& header = report.status.header();
-    if (report.responds())
-      report = {
-          .endpoint = url,
-          .error = absl::UnavailableError(fmt::format("member {:x} of {} cluster answers there", header.member_id(),
-                                                      header.cluster_id() == cluster ? "this" : "another"))};
-    if (!first) first = std::move(report);
-  }
-  return first.value_or(doctor::MemberReport{.error = absl::UnavailableError("it has published no client URL")});
-}
-
 // Has each member query its peers, so that one responding member reports on all that it can reach.
 void collect_views(CommandContext& session, ClusterId cluster, doctor::ClusterReport& report) {
   std::vector<doctor::MemberReport>& members = report.members;
@@ -300,114 +233,17 @@ void collect_views(CommandContext& session, ClusterId cluster, doctor::ClusterRe
                   {.timeout = std::max(kTimeoutMin, session.options().command_timeout), .endpoint = member.endpoint})
             .value_or(holdfastpb::PeersResponse());
   });
-  for (size_t i = 0; i < members.size(); ++i) members[i].view = cluster::parse_member_status(responds[i].status());
-  for (size_t i = 0; i < members.size(); ++i)
-    for (const holdfastpb::PeersResponse::Peer& peer : responds[i].peers()) {
-      const auto other = std::ranges::find(members, MemberId(peer.member_id()), &doctor::MemberReport::id);
-      const auto status = cluster::parse_member_status(peer.status());
-      if (other == members.end()) {
-        if (status) report.outsiders[peer.name()] = *status;
-        continue;
-      }
-      if (!peer.error().empty()) members[i].dial_errors[other->id()] = peer.error();
-      if (!other->view) other->view = status;
-    }
-  for (doctor::MemberReport& member : members) {
-    if (!member.view || !member.view->is_running()) continue;
-    member.is_own_view = member.view->id == member.id() && member.view->cluster == cluster;
-    if (member.is_own_view) member.connected = member.view->connected;
-  }
-}
-
-// Members that were started alone with the same name and peer URL have the same IDs.
-bool are_different_processes(const doctor::MemberReport& a, const doctor::MemberReport& b) {
-  constexpr const char* kStart = "process_start_time_seconds";
-  if (!a.metrics.contains(kStart) || !b.metrics.contains(kStart)) return false;
-  return a.metrics.at(kStart) != b.metrics.at(kStart);
-}
-
-bool is_non_member(const doctor::MemberReport& given, const std::vector<doctor::MemberReport>& members,
-                   uint64_t cluster) {
-  return std::ranges::none_of(members, [&](const doctor::MemberReport& each) {
-    if (!given.responds()) return each.endpoint == given.endpoint;
-    return is_response_of(given, each.member, cluster) && !are_different_processes(given, each);
-  });
-}
-
-// Heartbeats can get through while entries don't, so knowing a leader proves little. Listing the alarms needs a Raft
-// log entry, as a write does, but changes nothing. Reads take another path, and need no role.
-void probe_voter(CommandContext& session, doctor::MemberReport& voter) {
-  const auto call = [&](const auto& request, std::string_view name) {
-    auto response = session.client().call(request, session.short_call(voter.endpoint));
-    if (absl::IsUnavailable(response.status()))  // the leader may just have changed
-      response = session.client().call(request, session.short_call(voter.endpoint));
-    const absl::Status& status = response.status();
-    if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) || is(status, EtcdError::too_many_requests))
-      voter.stall = fmt::format("{} through it fails: {}", name, doctor::cause_of(with_cause(status)));
-    return response;
-  };
-  voter.alarms = call(pb::AlarmRequest(), "a proposal");
-  if (voter.stall.empty()) call(health_read(), "a linearizable read").IgnoreError();
-}
-
-// A learner serves neither call, but it must apply entries while it is behind.
-void probe_learner(CommandContext& session, uint64_t committed, doctor::MemberReport& learner) {
-  const uint64_t applied = learner.status.raftappliedindex();
-  if (applied >= committed) return;
-  for (const auto began = session.client().now(); session.client().now() - began < session.options().command_timeout;) {
-    const auto status = session.client().call(pb::StatusRequest(), session.short_call(learner.endpoint));
-    if (status.ok() && status->raftappliedindex() > applied) return;
-    wait_for(std::chrono::milliseconds(100));
-  }
-  learner.stall = fmt::format("it is stuck at Raft entry {} of {}", applied, committed);
+  doctor::add_views(responds, cluster, report);
 }
 
 void probe_replication(CommandContext& session, std::vector<doctor::MemberReport>& members) {
   uint64_t committed = 0;
   for (const doctor::MemberReport& each : members) committed = std::max(committed, each.status.raftindex());
-  for_all(members, [&](doctor::MemberReport& each) {
-    if (each.status.leader() == 0) return;
-    if (each.member.islearner() || each.status.islearner())
-      probe_learner(session, committed, each);
-    else
-      probe_voter(session, each);
-    // The member or its leader may have stopped meanwhile.
-    const auto status = session.client().call(pb::StatusRequest(), session.short_call(each.endpoint));
-    if (status.ok()) each.status.set_leader(status->leader());
-    if (status.ok() && status->raftterm() != each.status.raftterm() && each.alarms && !each.stall.empty()) {
-      each.stall.clear();  // an etcd member doesn't retry requests that a former leader has lost
-      probe_voter(session, each);
-    }
-    if (!client::connection_error(status.status()).empty())
-      each = {.member = each.member, .endpoint = each.endpoint, .error = with_cause(status.status())};
-  });
-}
-
-// The revision may be compacted soon, so a failure isn't an error.
-void compare_data(CommandContext& session, doctor::ClusterReport& report) {
-  std::vector<doctor::MemberReport>& members = report.members;
-  std::vector<std::string> with_leader, of_holdfast;
-  pb::HashKVRequest request;
-  for (const doctor::MemberReport& member : members) {
-    if (!member.responds()) continue;
-    // Members without a leader, and stalled ones, can't catch up.
-    const int64_t revision = member.status.header().revision();
-    if (request.revision() == 0 || revision < request.revision()) request.set_revision(revision);
-    if (member.status.leader() == 0 || !member.stall.empty()) continue;
-    with_leader.push_back(member.endpoint);
-    if (!member.inspection.version().empty()) of_holdfast.push_back(member.endpoint);
-  }
-  if (with_leader.size() > 1) {
-    report.common = find_common_revision(session, with_leader);
-    request.set_revision(report.common.revision);
-  }
-  if (of_holdfast.size() > 1) report.state = compare_state(session, of_holdfast);
-  for (doctor::MemberReport& member : members) {
-    if (!member.responds()) continue;
-    auto hash = session.client().call(request, session.short_call(member.endpoint));
-    member.hash_error = with_cause(hash.status());
-    if (hash.ok()) member.hash = *std::move(hash);
-  }
+  SessionQueries queries(session);
+  const os::SystemClock clock;
+  CommandDialog dialog;
+  const doctor::ProgressProbe probe{queries, clock, dialog, session.options().command_timeout};
+  for_all(members, [&](doctor::MemberReport& each) { doctor::probe_progress(probe, committed, each); });
 }
 
 }  // namespace
@@ -424,11 +260,12 @@ doctor::ClusterReport survey_members(CommandContext& session) {
   for (const pb::Member& member : list->members()) report.members.push_back({.member = member});
   for_all(report.members, [&](doctor::MemberReport& each) {
     const pb::Member member = each.member;
-    each = reach(session, options, member, cluster, given);
+    each = doctor::reach_member(member, cluster, given,
+                                [&](const std::string& url) { return probe(session, options, url); });
     each.member = member;
   });
   for (const doctor::MemberReport& each : given)
-    if (is_non_member(each, report.members, cluster)) report.non_members.push_back(each);
+    if (doctor::is_non_member(each, report.members, cluster)) report.non_members.push_back(each);
   probe_replication(session, report.members);
   collect_views(session, ClusterId(cluster), report);
   return report;
@@ -447,7 +284,8 @@ doctor::ClusterReport collect_report(CommandContext& session) {
   session.client();
   choose_endpoint_for_login(session, session.client_options());
   doctor::ClusterReport report = inspect_members(session);
-  if (report.error.ok()) compare_data(session, report);
+  SessionQueries queries(session);
+  if (report.error.ok()) doctor::compare_data(queries, report);
   return report;
 }
 

@@ -11,7 +11,6 @@
 #include "apps/holdfastctl/session.h"
 #include "cluster/member_status.h"
 #include "doctor/report.h"
-#include "doctor/state_comparison.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
 

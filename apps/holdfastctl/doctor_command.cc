@@ -12,6 +12,7 @@
 #include "base/url.h"
 #include "config/settings_report.h"
 #include "doctor/diagnosis.h"
+#include "doctor/survey_rules.h"
 #include "fmt/format.h"
 #include "http/gzip.h"
 #include "json/reader.h"
@@ -159,12 +160,7 @@ void write_bundle(const std::string& path, const doctor::ClusterReport& report,
 }
 
 doctor::AdviceCommand advice_command_of(CommandContext& session, const doctor::ClusterReport& report) {
-  const bool has_service = std::ranges::any_of(report.members, &doctor::MemberReport::serves);
-  std::vector<std::string> endpoints;
-  for (const doctor::MemberReport& member : report.members)
-    if (member.responds() && !member.member.islearner() && (member.serves() || !has_service))
-      endpoints.push_back(member.endpoint);
-
+  const std::vector<std::string> endpoints = doctor::endpoints_for_advice(report);
   return {session.program(), session.connection_flags(), fmt::format("{}", fmt::join(endpoints, ",")),
           !variable_for("endpoints").empty()};
 }

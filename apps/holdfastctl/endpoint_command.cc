@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_join.h"
 #include "apps/holdfastctl/ctl_commands.h"
+#include "apps/holdfastctl/session_members.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/table.h"
@@ -194,19 +195,12 @@ void status(CommandContext& session, bool cluster) {
   if (!failure.ok()) throw cli::Exit{cli::kExitError, "", ""};
 }
 
-// The endpoints by compacted revision and hash. Only hashes with the same compacted revision are comparable.
-using KeyHashes = std::map<int64_t, std::map<uint32_t, std::vector<std::string>>>;
-
 // Compares everything, and fails unless it is equal on all endpoints. Writes to stderr, which keeps the output's
 // format.
-void require_equal(CommandContext& session, const std::vector<std::string>& endpoints, const KeyHashes& keys) {
-  doctor::StateComparison state = compare_state(session, endpoints);
-  if (keys.size() > 1) state.unsettled.insert("keys");
-  for (const auto& [compacted, hashes] : keys) {
-    doctor::StateComparison::Groups groups;
-    for (const auto& [hash, group] : hashes) groups.push_back(group);
-    if (groups.size() > 1) state.different.emplace("keys", groups);
-  }
+void require_equal(CommandContext& session, const std::vector<std::string>& endpoints, const doctor::KeyHashes& keys) {
+  SessionQueries queries(session);
+  doctor::StateComparison state = doctor::compare_state(queries, endpoints);
+  doctor::add_key_hashes(keys, state);
   for (const auto& [part, groups] : state.different)
     fmt::print(stderr, "The {} differ: {}.\n", part, doctor::list_groups(groups));
   if (!state.passwords.empty())
@@ -238,48 +232,21 @@ struct EndpointOptions {
 
 using HashReport = std::function<void(const std::string& endpoint, const pb::HashKVResponse&)>;
 
-// Hashes the keys of all voters at one revision. Tries again if a compaction comes between.
-absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::string> endpoints,
-                                     const HashReport& add) {
-  std::erase_if(endpoints, [&](const std::string& endpoint) {
-    const auto status = session.client().call(pb::StatusRequest(), session.short_call(endpoint));
-    const bool is_learner = status.ok() && status->islearner();
-    if (is_learner) fmt::print(stderr, "The keys of {} aren't compared, because it is a learner.\n", endpoint);
-    return is_learner;
-  });
-  constexpr int kAttempts = 7;
-  for (int attempt = 1;; ++attempt) {
-    const doctor::CommonRevision common = find_common_revision(session, endpoints);
-    if (!common.lacking.empty())
-      throw cli::Exit{cli::kExitError,
-                      fmt::format("the members differ: revision {} is missing at {}", common.revision,
-                                  absl::StrJoin(common.lacking, ", ")),
-                      ""};
-    pb::HashKVRequest request;
-    // etcd 3.5 has another hash for a revision that was compacted exactly. In an idle cluster, 0 means the same
-    // revision.
-    request.set_revision(attempt % 2 == 0 ? 0 : common.revision);
-    std::vector<pb::HashKVResponse> hashes;
-    for (const std::string& endpoint : endpoints) {
-      const auto response = session.client().call(request, session.short_call(endpoint));
-      if (!response.ok() || (!hashes.empty() && response->compact_revision() != hashes.front().compact_revision()))
-        break;
-      if (request.revision() == 0 && response->header().revision() != common.revision) break;
-      hashes.push_back(*response);
-    }
-    if (hashes.size() == endpoints.size()) {
-      for (size_t i = 0; i < hashes.size(); ++i) add(endpoints[i], hashes[i]);
-      return absl::OkStatus();
-    }
-    request.set_revision(common.revision);
-    if (attempt == kAttempts || common.has_timed_out) return query_each(session, endpoints, request, "hash", add);
-  }
+absl::Status hash_voters(CommandContext& session, const std::vector<std::string>& endpoints, const HashReport& add) {
+  SessionQueries queries(session);
+  CommandDialog dialog;
+  const doctor::CommonHashes common = utl::expect_value(doctor::hash_at_common_revision(queries, dialog, endpoints));
+  for (size_t i = 0; i < common.hashes.size(); ++i) add(common.voters[i], common.hashes[i]);
+  if (!common.hashes.empty()) return absl::OkStatus();
+  pb::HashKVRequest request;
+  request.set_revision(common.revision);
+  return query_each(session, common.voters, request, "hash", add);
 }
 
 void hash(CommandContext& session, const EndpointOptions& options) {
   require_known_format(session);
   const std::vector<std::string> endpoints = session.endpoints(options.cluster);
-  KeyHashes keys;
+  doctor::KeyHashes keys;
   Responses responses{{"endpoint", "hash", "hash_revision"}, {}, "", {}};
   pb::HashKVRequest request;
   request.set_revision(options.revision);
@@ -293,7 +260,7 @@ void hash(CommandContext& session, const EndpointOptions& options) {
         fmt::format("{{\"Endpoint\":{},\"HashKV\":{}}}", quoted_json(endpoint), json_text(hash, false)));
   };
   const absl::Status failure = options.compare && options.revision == 0
-                                   ? hash_at_common_revision(session, endpoints, add)
+                                   ? hash_voters(session, endpoints, add)
                                    : query_each(session, endpoints, request, "hash", add);
   print(session, responses);
   // A difference between the endpoints that responded matters more than the failure of another.

@@ -6,8 +6,10 @@
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
+#include "apps/holdfastctl/session_members.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "cli/table.h"
 #include "doctor/member_replacement.h"
 #include "fmt/format.h"
@@ -22,6 +24,15 @@ struct MemberOptions {
   bool yes = false;
   std::string consistency = "l";
 };
+
+// Splits the value of --peer-urls. Exits if it is empty or invalid.
+google::protobuf::RepeatedPtrField<std::string> peer_urls_of(const std::string& flag) {
+  if (flag.empty()) refuse_arguments("member peer urls not provided", "Specify them with --peer-urls=URL[,URL...].");
+  const auto parsed = parse_urls(flag);
+  if (!parsed.ok()) throw cli::Exit{cli::kExitError, std::string(message(parsed.status())), ""};
+  const std::vector<std::string> urls = absl::StrSplit(flag, ',');
+  return {urls.begin(), urls.end()};
+}
 
 uint64_t only_member(const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("member ID is not provided", "Run `member list` to see the IDs.");
@@ -42,8 +53,8 @@ void add(CommandContext& session, const MemberOptions& options, const cli::Argum
   request.set_islearner(options.learner);
   session.show(request, [&](const pb::MemberAddResponse& response) {
     const std::string_view did = response.member().islearner() ? "added as learner to" : "added to";
-    return change_text(response.member().id(), did, response.header()) +
-           variables_for(response.members(), response.member().id(), arguments[0], options.peer_urls);
+    return doctor::change_text(response.member().id(), did, response.header()) +
+           doctor::variables_for(response.members(), response.member().id(), arguments[0], options.peer_urls);
   });
 }
 
@@ -52,7 +63,7 @@ void update(CommandContext& session, const MemberOptions& options, const cli::Ar
   request.set_id(only_member(arguments));
   *request.mutable_peerurls() = peer_urls_of(options.peer_urls);
   session.show(request, [&](const pb::MemberUpdateResponse& response) {
-    return change_text(request.id(), "updated in", response.header());
+    return doctor::change_text(request.id(), "updated in", response.header());
   });
 }
 
@@ -60,7 +71,7 @@ void remove(CommandContext& session, const cli::Arguments& arguments) {
   pb::MemberRemoveRequest request;
   request.set_id(only_member(arguments));
   session.show(request, [&](const pb::MemberRemoveResponse& response) {
-    return change_text(request.id(), "removed from", response.header());
+    return doctor::change_text(request.id(), "removed from", response.header());
   });
 }
 
@@ -68,8 +79,28 @@ void promote(CommandContext& session, const cli::Arguments& arguments) {
   pb::MemberPromoteRequest request;
   request.set_id(only_member(arguments));
   session.show(request, [&](const pb::MemberPromoteResponse& response) {
-    return change_text(request.id(), "promoted in", response.header());
+    return doctor::change_text(request.id(), "promoted in", response.header());
   });
+}
+
+void replace(CommandContext& session, const MemberOptions& options, const cli::Arguments& arguments) {
+  if (arguments.size() != 2)
+    refuse_arguments("member replace needs the old member's name or ID, and the new member's name",
+                     "Run `member list` to see the members.");
+  const auto urls = peer_urls_of(options.peer_urls);
+  SessionMembership calls(session);
+  const doctor::Replacement plan =
+      session.result(doctor::plan_replacement(calls, {.old_text = arguments[0],
+                                                      .old_id = cli::parse_uint(arguments[0], 16).value_or(0),
+                                                      .name = arguments[1],
+                                                      .peer_urls = {urls.begin(), urls.end()},
+                                                      .program = session.program()}));
+  write(doctor::plan_text(plan));
+  if (!options.yes) cli::confirm("Continue?");
+  CommandDialog dialog;
+  const doctor::NewVoter added = session.result(doctor::replace_member(calls, dialog, plan));
+  session.expect(doctor::check_replacement(calls, plan, added),
+                 "all steps are complete, but the members can't be listed: {}");
 }
 
 void print_members(CommandContext& session, const MemberOptions& options) {
@@ -124,10 +155,7 @@ ID, status, name, peer URLs, client URLs, is learner.)",
            "Replace the member with this name or ID: add a learner, wait until it has caught up, promote it, and "
            "remove the old member. The command shows its plan and asks for confirmation before it changes anything.",
        .flags = {peer_urls, {"yes", &options->yes, "skip the confirmation prompt", 'y'}},
-       .run =
-           [&session, options](const cli::Arguments& arguments) {
-             replace_member(session, arguments, options->peer_urls, options->yes);
-           },
+       .run = [&session, options](const cli::Arguments& arguments) { replace(session, *options, arguments); },
        .complete = complete},
       {.usage = "promote <memberID>",
        .summary = "Promote a learner to a voting member",

@@ -321,6 +321,11 @@ void write(std::string_view text) {
   std::_Exit(cli::kExitOutput);
 }
 
+void CommandDialog::show_progress(std::string_view text) {
+  if (text.empty()) return progress_.reset();
+  (progress_ ? *progress_ : progress_.emplace()).show(text);
+}
+
 void wait_for(env::Duration duration) {
   poll(nullptr, 0, static_cast<int>(std::chrono::duration_cast<std::chrono::milliseconds>(duration).count()));
 }

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -51,6 +52,10 @@ void write(std::string_view text);
 class CommandDialog final : public utl::StandardDialog {
  public:
   void print(std::string_view text) override { write(text); }
+  void show_progress(std::string_view text) override;
+
+ private:
+  std::optional<ProgressLine> progress_;
 };
 
 class CommandContext {

@@ -14,6 +14,8 @@ class Dialog {
   // Both write `text` as it is: print() to standard output, and note() to standard error.
   virtual void print(std::string_view text) = 0;
   virtual void note(std::string_view text) = 0;
+  // Shows a line that the next one replaces, if there is a terminal. An empty text removes it.
+  virtual void show_progress(std::string_view text) {}
   // Asks before a step that can't be undone. Returns Cancelled unless the operator agrees.
   virtual absl::Status confirm(std::string_view question) = 0;
   // Keeps the operator waiting, for example before a retry.
