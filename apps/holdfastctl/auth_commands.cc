@@ -4,11 +4,11 @@
 
 #include "absl/strings/ascii.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/kv_requests.h"
 #include "auth/password.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "kv_syntax/kv_requests.h"
 #include "os/posix_file_system.h"
 
 namespace holdfast::ctl {

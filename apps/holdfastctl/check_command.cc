@@ -8,7 +8,6 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/http_page.h"
-#include "apps/holdfastctl/kv_requests.h"
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
 #include "base/mutex.h"
@@ -16,6 +15,7 @@
 #include "base/text.h"
 #include "doctor/load_check.h"
 #include "fmt/format.h"
+#include "kv_syntax/kv_requests.h"
 
 namespace holdfast::ctl {
 

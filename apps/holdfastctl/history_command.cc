@@ -1,11 +1,11 @@
 // `holdfastctl history` lists when keys were created, changed and deleted, from the cluster's history and its backup.
 
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/kv_requests.h"
 #include "apps/holdfastctl/session_cluster.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "history/key_history.h"
+#include "kv_syntax/kv_requests.h"
 
 namespace holdfast::ctl {
 

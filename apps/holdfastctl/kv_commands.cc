@@ -5,12 +5,12 @@
 #include "absl/strings/ascii.h"
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/kv_requests.h"
 #include "apps/offline/du_command.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "kubernetes/value_text.h"
+#include "kv_syntax/kv_requests.h"
 
 namespace holdfast::ctl {
 

@@ -5,7 +5,6 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/kv_requests.h"
 #include "apps/holdfastctl/session_members.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -13,6 +12,7 @@
 #include "cli/table.h"
 #include "doctor/member_replacement.h"
 #include "fmt/format.h"
+#include "kv_syntax/kv_requests.h"
 
 namespace holdfast::ctl {
 

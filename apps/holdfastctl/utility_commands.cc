@@ -1,7 +1,7 @@
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/kv_requests.h"
 #include "config/build_info.h"
 #include "fmt/format.h"
+#include "kv_syntax/kv_requests.h"
 
 namespace holdfast::ctl {
 

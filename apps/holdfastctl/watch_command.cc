@@ -6,11 +6,11 @@
 #include <thread>
 
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/kv_requests.h"
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "kv_syntax/kv_requests.h"
 
 namespace holdfast::ctl {
 

@@ -7,7 +7,6 @@
 #include <string_view>
 #include <vector>
 
-#include "apps/holdfastctl/kv_requests.h"
 #include "apps/holdfastctl/session.h"
 #include "backend/memory_engine.h"
 #include "backup/ownership.h"
@@ -20,6 +19,7 @@
 #include "datadir/file_names.h"
 #include "datadir/member_identity.h"
 #include "datadir/member_records.h"
+#include "kv_syntax/kv_requests.h"
 #include "member/backup_restore.h"
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store.h"

@@ -1,4 +1,4 @@
-#include "apps/holdfastctl/kv_requests.h"
+#include "kv_syntax/kv_requests.h"
 
 #include <unistd.h>
 
