@@ -269,7 +269,7 @@ void show_roles(CommandContext& session, const cli::Arguments& arguments) {
 }
 
 // Returns the range of a permission. Unlike in requests for keys, an empty key stands for "\0".
-KeyArguments permission_range(const cli::Arguments& arguments, const RangeFlags& options) {
+kv_syntax::KeyArguments permission_range(const cli::Arguments& arguments, const kv_syntax::RangeFlags& options) {
   refuse_unless(!options.prefix || !options.from_key, "--from-key and --prefix flags are mutually exclusive");
   if (arguments.size() > 1 && !arguments[0].empty()) {
     refuse_unless(!options.prefix, "unexpected endkey argument with --prefix flag");
@@ -277,7 +277,7 @@ KeyArguments permission_range(const cli::Arguments& arguments, const RangeFlags&
   }
   if (arguments[0].empty())
     return {std::string(1, '\0'), std::string(options.prefix || options.from_key ? 1 : 0, '\0')};
-  return key_range(arguments, options);
+  return kv_syntax::key_range(arguments, options);
 }
 
 authpb::Permission::Type permission_type(const std::string& name) {
@@ -287,13 +287,13 @@ authpb::Permission::Type permission_type(const std::string& name) {
   return type;
 }
 
-void grant_permission(CommandContext& session, const RangeFlags& options, const cli::Arguments& arguments) {
+void grant_permission(CommandContext& session, const kv_syntax::RangeFlags& options, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() >= 3,
                 "role grant command requires role name, permission type, and key [endkey] as its argument");
   pb::AuthRoleGrantPermissionRequest request;
   request.set_name(arguments[0]);
   request.mutable_perm()->set_permtype(permission_type(arguments[1]));
-  const KeyArguments range = permission_range({arguments.begin() + 2, arguments.end()}, options);
+  const kv_syntax::KeyArguments range = permission_range({arguments.begin() + 2, arguments.end()}, options);
   request.mutable_perm()->set_key(range.key);
   request.mutable_perm()->set_range_end(range.end);
   session.show(request, [&](const pb::AuthRoleGrantPermissionResponse&) {
@@ -301,12 +301,12 @@ void grant_permission(CommandContext& session, const RangeFlags& options, const 
   });
 }
 
-void revoke_permission(CommandContext& session, const RangeFlags& options, const cli::Arguments& arguments) {
+void revoke_permission(CommandContext& session, const kv_syntax::RangeFlags& options, const cli::Arguments& arguments) {
   refuse_unless(arguments.size() >= 2,
                 "role revoke-permission command requires role name and key [endkey] as its argument");
   pb::AuthRoleRevokePermissionRequest request;
   request.set_role(arguments[0]);
-  const KeyArguments range = permission_range({arguments.begin() + 1, arguments.end()}, options);
+  const kv_syntax::KeyArguments range = permission_range({arguments.begin() + 1, arguments.end()}, options);
   request.set_key(range.key);
   request.set_range_end(range.end);
   session.show(request, [&](const pb::AuthRoleRevokePermissionResponse&) {
@@ -402,7 +402,7 @@ cli::Command user_command(CommandContext& session) {
 }
 
 cli::Command role_command(CommandContext& session) {
-  const auto options = std::make_shared<RangeFlags>();  // shared by the flags and the functions
+  const auto options = std::make_shared<kv_syntax::RangeFlags>();  // shared by the flags and the functions
   const std::vector<cli::Flag> range = {
       {"prefix", &options->prefix, "apply to all keys with this prefix"},
       {"from-key", &options->from_key, "apply to this key and all keys that sort after it"}};

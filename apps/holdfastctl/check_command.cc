@@ -97,7 +97,7 @@ doctor::LoadStatistics put_all(CommandContext& session, const Puts& puts) {
 }
 
 void require_no_keys(CommandContext& session, const std::string& prefix) {
-  const KeyArguments range = key_range({prefix}, {.prefix = true});
+  const kv_syntax::KeyArguments range = kv_syntax::key_range({prefix}, {.prefix = true});
   pb::RangeRequest request;
   request.set_key(range.key);
   request.set_range_end(range.end);
@@ -111,7 +111,7 @@ void require_no_keys(CommandContext& session, const std::string& prefix) {
 
 // Deletes the keys of the check, and compacts and defragments if the user wants that.
 void clean_up(CommandContext& session, const CheckOptions& options) {
-  const KeyArguments range = key_range({options.prefix}, {.prefix = true});
+  const kv_syntax::KeyArguments range = kv_syntax::key_range({options.prefix}, {.prefix = true});
   client::Client& client = session.client();
   pb::DeleteRangeRequest erase;
   erase.set_key(range.key);

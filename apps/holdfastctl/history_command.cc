@@ -52,7 +52,7 @@ std::string coverage_line(const history::SearchedRange& range, bool is_json) {
 
 void show_history(CommandContext& session, HistoryOptions& options, const std::string& key) {
   const bool is_json = session.format() == Format::json;
-  const KeyArguments range = key_range({key}, {.prefix = options.is_prefix});
+  const kv_syntax::KeyArguments range = kv_syntax::key_range({key}, {.prefix = options.is_prefix});
   const history::HistoryQuery query{.key = range.key,
                                     .range_end = range.end,
                                     .since = parse_since(options.since, options.backup),

@@ -1,5 +1,8 @@
+#include <unistd.h>
+
 #include <functional>
 #include <iostream>
+#include <iterator>
 #include <memory>
 
 #include "absl/strings/ascii.h"
@@ -15,6 +18,11 @@
 namespace holdfast::ctl {
 
 namespace {
+
+std::string read_value() {
+  if (isatty(STDIN_FILENO) == 1) fmt::print(stderr, "Reading the value from the terminal. End it with Ctrl-D.\n");
+  return {std::istreambuf_iterator<char>(std::cin), {}};
+}
 
 pb::RangeResponse get_in_parts(CommandContext& session, const pb::RangeRequest& request) {
   auto stream = session.client().range_stream(request, session.short_call());
@@ -37,9 +45,9 @@ void decode_values(pb::RangeResponse& response, kubernetes::Secrets secrets) {
   }
 }
 
-void get(CommandContext& session, const GetOptions& options, const DecodeOptions& decode,
+void get(CommandContext& session, const kv_syntax::GetOptions& options, const DecodeOptions& decode,
          const cli::Arguments& arguments) {
-  const pb::RangeRequest request = get_request(options, arguments);
+  const pb::RangeRequest request = kv_syntax::get_request(options, arguments);
   if (options.count_only && session.format() != Format::fields)
     refuse_arguments("--count-only is only for `--write-out=fields`");
   if (options.values_only && session.format() != Format::simple)
@@ -64,13 +72,13 @@ void get(CommandContext& session, const GetOptions& options, const DecodeOptions
 // The flags of a command and the function that runs it share the command's options.
 
 cli::Command get_command(CommandContext& session) {
-  const auto options = std::make_shared<GetOptions>();
+  const auto options = std::make_shared<kv_syntax::GetOptions>();
   cli::Command command;
   command.usage = "get [options] <key> [range_end]";
   command.summary = "Get a key or a range of keys";
   command.description = "Print a key and its value, or all keys from <key> up to, but not including [range_end].";
   command.group = kKeyValueGroup;
-  command.flags = get_flags(*options);
+  command.flags = kv_syntax::get_flags(*options);
   const auto decode = std::make_shared<DecodeOptions>();
   command.flags.emplace_back("decode", &decode->decodes,
                              "show JSON and Kubernetes values in readable form, with secrets hidden");
@@ -83,16 +91,16 @@ cli::Command get_command(CommandContext& session) {
 }
 
 cli::Command put_command(CommandContext& session) {
-  const auto options = std::make_shared<PutOptions>();
+  const auto options = std::make_shared<kv_syntax::PutOptions>();
   cli::Command command;
   command.usage = "put [options] <key> <value> (<value> can also be given from stdin)";
   command.summary = "Store a value under a key";
   command.description = "Store a value under a key. If <value> is omitted, it is read from standard input.";
   command.group = kKeyValueGroup;
-  command.flags = put_flags(*options);
+  command.flags = kv_syntax::put_flags(*options);
   command.run = [&session, options](const cli::Arguments& arguments) {
     if (arguments.size() == 1) session.client();  // reads the password before the value
-    session.show(put_request(*options, arguments, Input::standard_input),
+    session.show(kv_syntax::put_request(*options, arguments, read_value),
                  [&](const pb::PutResponse& response) { return simple_text(response, session.options().hex); });
   };
   command.complete = [&session](const cli::Arguments&, const std::string& typed) { return list_keys(session, typed); };
@@ -100,16 +108,17 @@ cli::Command put_command(CommandContext& session) {
 }
 
 cli::Command delete_command(CommandContext& session) {
-  const auto options = std::make_shared<DeleteOptions>();
+  const auto options = std::make_shared<kv_syntax::DeleteOptions>();
   cli::Command command;
   command.usage = "del [options] <key> [range_end]";
   command.summary = "Delete a key or a range of keys";
   command.description =
       "Delete a key, or all keys from <key> up to but not including [range_end], and print the number of deleted keys.";
   command.group = kKeyValueGroup;
-  command.flags = delete_flags(*options);
+  command.flags = kv_syntax::delete_flags(*options);
   command.run = [&session, options](const cli::Arguments& arguments) {
-    session.show(delete_request(*options, arguments),
+    CommandDialog dialog;
+    session.show(kv_syntax::delete_request(*options, arguments, dialog),
                  [&](const pb::DeleteRangeResponse& response) { return simple_text(response, session.options().hex); });
   };
   command.complete = [&session](const cli::Arguments&, const std::string& typed) { return list_keys(session, typed); };
@@ -180,12 +189,14 @@ void read_part(std::string_view heading, bool interactive, const std::function<v
 }
 
 pb::TxnRequest read_txn(bool interactive) {
+  CommandDialog dialog;
   pb::TxnRequest request;
-  read_part("compares:", interactive, [&](const std::string& line) { *request.add_compare() = parse_compare(line); });
+  read_part("compares:", interactive,
+            [&](const std::string& line) { *request.add_compare() = kv_syntax::parse_compare(line); });
   read_part("success requests (get, put, del):", interactive,
-            [&](const std::string& line) { *request.add_success() = parse_operation(line); });
+            [&](const std::string& line) { *request.add_success() = kv_syntax::parse_operation(line, dialog); });
   read_part("failure requests (get, put, del):", interactive,
-            [&](const std::string& line) { *request.add_failure() = parse_operation(line); });
+            [&](const std::string& line) { *request.add_failure() = kv_syntax::parse_operation(line, dialog); });
   return request;
 }
 

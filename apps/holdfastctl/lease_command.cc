@@ -3,6 +3,7 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "kv_syntax/kv_requests.h"
 
 namespace holdfast::ctl {
 
@@ -12,7 +13,7 @@ std::string lease_id(int64_t id) { return fmt::format("{:016x}", static_cast<uin
 
 int64_t only_lease(const cli::Arguments& arguments, std::string_view usage) {
   if (arguments.size() != 1) refuse_arguments(std::string(usage));
-  return parse_lease(arguments[0]);
+  return kv_syntax::parse_lease(arguments[0]);
 }
 
 void grant(CommandContext& session, const cli::Arguments& arguments) {

@@ -105,7 +105,7 @@ void replace(CommandContext& session, const MemberOptions& options, const cli::A
 
 void print_members(CommandContext& session, const MemberOptions& options) {
   pb::MemberListRequest request;
-  request.set_linearizable(!is_serializable(options.consistency));
+  request.set_linearizable(!kv_syntax::is_serializable(options.consistency));
   const pb::MemberListResponse response = session.call(request);
   std::vector<std::vector<std::string>> rows;
   for (const pb::Member& member : response.members())

@@ -365,12 +365,6 @@ std::string prompt_password(const std::string& prompt) {
   return std::string(absl::StripAsciiWhitespace(password));
 }
 
-int64_t parse_lease(std::string_view text, std::string_view what) {
-  const auto id = cli::parse_int(text, 16);
-  if (id.ok()) return *id;
-  throw cli::Exit{cli::kExitBadArguments, fmt::format("{} ({}), expecting ID in Hex", what, message(id.status())), ""};
-}
-
 uint64_t parse_member(std::string_view text) {
   const auto id = cli::parse_uint(text, 16);
   if (id.ok()) return *id;

@@ -169,8 +169,7 @@ std::string error_text(const absl::Status& status);
 // Reads a password from standard input; a terminal doesn't show it. Exits if there is no line.
 std::string prompt_password(const std::string& prompt);
 
-// Parses an ID in hexadecimal. Exits with "WHAT (reason), expecting ID in Hex" if it is invalid.
-int64_t parse_lease(std::string_view text, std::string_view what = "bad lease ID arg");
+// Parses an ID in hexadecimal. Exits if it is invalid.
 uint64_t parse_member(std::string_view text);
 
 // Returns the name of the environment variable that sets a global flag, or "". ETCDCTL_* overrides HOLDFASTCTL_*.

@@ -21,7 +21,7 @@ client::ResponseTo<Request> send_request(CommandContext& session, const Request&
 }  // namespace
 
 std::vector<std::string> list_keys(CommandContext& session, const std::string& prefix) {
-  const KeyArguments range = key_range({prefix}, {.prefix = true});
+  const kv_syntax::KeyArguments range = kv_syntax::key_range({prefix}, {.prefix = true});
   pb::RangeRequest request;
   request.set_key(range.key);
   request.set_range_end(range.end);

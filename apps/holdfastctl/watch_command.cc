@@ -65,7 +65,7 @@ Target parse_target(const cli::Arguments& arguments) {
 
 WatchStream start(CommandContext& session, const WatchOptions& options, const cli::Arguments& keys) {
   if (keys.size() > 1 && options.prefix) refuse_arguments("`range_end` and `--prefix` are mutually exclusive");
-  const KeyArguments range = key_range(keys, {.prefix = options.prefix});
+  const kv_syntax::KeyArguments range = kv_syntax::key_range(keys, {.prefix = options.prefix});
   pb::WatchCreateRequest request;
   request.set_key(range.key);
   request.set_range_end(range.end);
@@ -148,7 +148,7 @@ void interact(CommandContext& session) {
   session.client();
   Watches watches(session);
   for (std::string line; std::getline(std::cin, line) && !std::cin.eof();) {
-    cli::Arguments words = split_words(line);
+    cli::Arguments words = kv_syntax::split_words(line);
     if (words.empty()) {
       fmt::print(stderr, "Invalid command: {} (watch and progress supported)\n", line);
     } else if (words[0] == "progress") {

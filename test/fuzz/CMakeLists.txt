@@ -45,7 +45,6 @@ holdfast_fuzz(tracing_fuzz SOURCES tracing_fuzz.cc DEPENDS tracing)
 holdfast_fuzz(wal_fuzz SOURCES wal_fuzz.cc DEPENDS wal sim_disk)
 holdfast_fuzz(websocket_fuzz SOURCES websocket_fuzz.cc DEPENDS http)
 holdfast_fuzz(value_fuzz SOURCES value_fuzz.cc DEPENDS kubernetes limits client)
-holdfast_fuzz(local_input_fuzz SOURCES local_input_fuzz.cc ${PROJECT_SOURCE_DIR}/src/operations/kv_syntax/kv_requests.cc
-              DEPENDS member cli client net os sim_disk)
+holdfast_fuzz(local_input_fuzz SOURCES local_input_fuzz.cc DEPENDS member kv_syntax net os sim_disk)
 holdfast_fuzz(peer_port_fuzz MUTANTS 1000 SOURCES peer_port_fuzz.cc DEPENDS peer sim_disk)
 holdfast_fuzz(services_fuzz MUTANTS 1000 SOURCES services_fuzz.cc DEPENDS s3 startup sim_disk)

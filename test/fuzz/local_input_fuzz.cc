@@ -7,7 +7,6 @@
 #include <string_view>
 #include <vector>
 
-#include "apps/holdfastctl/session.h"
 #include "backend/memory_engine.h"
 #include "backup/ownership.h"
 #include "base/check.h"
@@ -32,13 +31,8 @@
 #include "startup/copy_check.h"
 #include "test/fuzz/counting_random.h"
 #include "test/storage/wal/wal_fixture.h"
+#include "test/support/scripted_dialog.h"
 #include "test/support/temporary_directory.h"
-
-// These replace session.cc, which would sleep, and would need most of holdfastctl.
-namespace holdfast::ctl {
-void wait_for(env::Duration) {}
-int64_t parse_lease(std::string_view text, std::string_view) { return cli::parse_int(text, 16).value_or(0); }
-}  // namespace holdfast::ctl
 
 namespace {
 
@@ -46,12 +40,13 @@ using namespace holdfast;
 
 void parse_arguments(const std::string& line) {
   member::parse_restore_choice(line).IgnoreError();
-  CHECK(ctl::split_words(go_quote(line)) == std::vector{line});
+  CHECK(kv_syntax::split_words(go_quote(line)) == std::vector{line});
+  ScriptedDialog dialog;
   try {
     if (line.find('(') < line.find(' '))
-      ctl::parse_compare(line);
+      kv_syntax::parse_compare(line);
     else
-      ctl::parse_operation(line);
+      kv_syntax::parse_operation(line, dialog);
   } catch (const cli::Exit& exit) {
     CHECK(exit.code != cli::kExitSuccess && !exit.error.empty());
   }

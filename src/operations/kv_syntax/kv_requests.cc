@@ -1,20 +1,15 @@
 #include "kv_syntax/kv_requests.h"
 
-#include <unistd.h>
-
 #include <charconv>
-#include <iostream>
-#include <iterator>
 #include <map>
 
 #include "absl/strings/ascii.h"
-#include "apps/holdfastctl/session.h"
 #include "base/errors.h"
 #include "base/text.h"
-#include "client/client.h"
+#include "client/key_prefix.h"
 #include "fmt/format.h"
 
-namespace holdfast::ctl {
+namespace holdfast::kv_syntax {
 
 KeyArguments key_range(const cli::Arguments& arguments, const RangeFlags& options) {
   if (options.prefix && options.from_key)
@@ -69,11 +64,6 @@ void check_limits(const Limits& limits) {
   if (limits.max > 0 && limits.min > limits.max)
     refuse(cli::kExitBadFeature,
            fmt::format("getMin{0}Rev(={1}) > getMax{0}Rev(={2})", limits.name, limits.min, limits.max));
-}
-
-std::string read_value() {
-  if (isatty(STDIN_FILENO) == 1) fmt::print(stderr, "Reading the value from the terminal. End it with Ctrl-D.\n");
-  return {std::istreambuf_iterator<char>(std::cin), {}};
 }
 
 }  // namespace
@@ -134,6 +124,12 @@ pb::RangeRequest get_request(const GetOptions& options, const cli::Arguments& ar
   return request;
 }
 
+int64_t parse_lease(std::string_view text, std::string_view what) {
+  const auto id = cli::parse_int(text, 16);
+  if (id.ok()) return *id;
+  throw cli::Exit{cli::kExitBadArguments, fmt::format("{} ({}), expecting ID in Hex", what, message(id.status())), ""};
+}
+
 std::vector<cli::Flag> put_flags(PutOptions& o) {
   return {{"lease", &o.lease, "`ID` of the lease to attach to the key, in hexadecimal"},
           {"prev-kv", &o.previous, "also print the previous key and value"},
@@ -141,7 +137,8 @@ std::vector<cli::Flag> put_flags(PutOptions& o) {
           {"ignore-lease", &o.ignore_lease, "keep the current lease"}};
 }
 
-pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& arguments, Input input) {
+pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& arguments,
+                           const std::function<std::string()>& read_value) {
   constexpr const char* kUsage = "put command needs 1 argument and input from stdin or 2 arguments";
   if (arguments.empty()) refuse(cli::kExitBadArguments, kUsage);
   if (options.ignore_value && arguments.size() > 1)
@@ -152,7 +149,7 @@ pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& argu
     if (arguments.size() > 1) {
       request.set_value(arguments[1]);
     } else {
-      if (input == Input::standard_input) request.set_value(read_value());
+      if (read_value) request.set_value(read_value());
       if (request.value().empty()) refuse(cli::kExitBadArguments, kUsage);
     }
   }
@@ -170,16 +167,17 @@ std::vector<cli::Flag> delete_flags(DeleteOptions& o) {
           {"range", &o.range_confirmed, "delete a range without the warning and 2-second delay"}};
 }
 
-pb::DeleteRangeRequest delete_request(const DeleteOptions& options, const cli::Arguments& arguments) {
+pb::DeleteRangeRequest delete_request(const DeleteOptions& options, const cli::Arguments& arguments,
+                                      env::Dialog& dialog) {
   if (arguments.empty() || arguments.size() > 2)
     refuse(cli::kExitBadArguments, "del command needs one argument as key and an optional argument as range_end");
   const KeyArguments range = key_range(arguments, options.range);
   if (arguments.size() == 2 && !options.range_confirmed) {
-    fmt::print(stderr,
-               "Warning: Keys between {} and {} will be deleted. Please interrupt the command within next 2 seconds to "
-               "cancel. You can provide `--range` flag to avoid the delay.\n",
-               go_quote(range.key), go_quote(range.end));
-    wait_for(std::chrono::seconds(2));
+    dialog.note(fmt::format(
+        "Warning: Keys between {} and {} will be deleted. Please interrupt the command within next 2 seconds to "
+        "cancel. You can provide `--range` flag to avoid the delay.\n",
+        go_quote(range.key), go_quote(range.end)));
+    dialog.pause(std::chrono::seconds(2));
   }
   pb::DeleteRangeRequest request;
   request.set_key(range.key);
@@ -371,7 +369,7 @@ pb::Compare parse_compare(const std::string& line) {
   return compare;
 }
 
-pb::RequestOp parse_operation(const std::string& line) {
+pb::RequestOp parse_operation(const std::string& line, env::Dialog& dialog) {
   const std::vector<std::string> words = split_words(line);
   if (words.size() < 2) malformed("invalid txn compare request: " + line);
   GetOptions get;
@@ -389,10 +387,10 @@ pb::RequestOp parse_operation(const std::string& line) {
   if (name == "get")
     *operation.mutable_request_range() = get_request(get, *arguments);
   else if (name == "put")
-    *operation.mutable_request_put() = put_request(put, *arguments, Input::none);
+    *operation.mutable_request_put() = put_request(put, *arguments, nullptr);
   else
-    *operation.mutable_request_delete_range() = delete_request(del, *arguments);
+    *operation.mutable_request_delete_range() = delete_request(del, *arguments, dialog);
   return operation;
 }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::kv_syntax

@@ -1,16 +1,18 @@
 // Builds the requests of `get`, `put` and `del` from their flags and arguments, and those of `txn` from its input,
-// whose lines have the same form. Functions exit if something is wrong.
+// whose lines have the same form. Functions throw cli::Exit if something is wrong.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "cli/command_tree.h"
+#include "env/dialog.h"
 #include "rpc.pb.h"
 
-namespace holdfast::ctl {
+namespace holdfast::kv_syntax {
 
 namespace pb = etcdserverpb;
 
@@ -44,9 +46,11 @@ struct PutOptions {
   bool previous = false, ignore_value = false, ignore_lease = false;
 };
 std::vector<cli::Flag> put_flags(PutOptions& options);
-// Where the value comes from if it isn't an argument.
-enum class Input : uint8_t { none, standard_input };
-pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& arguments, Input input);
+// `read_value` is called if the value isn't an argument. It may be null.
+pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& arguments,
+                           const std::function<std::string()>& read_value);
+// Parses an ID in hexadecimal. Exits with "WHAT (reason), expecting ID in Hex" if it is invalid.
+int64_t parse_lease(std::string_view text, std::string_view what = "bad lease ID arg");
 
 struct DeleteOptions {
   RangeFlags range;
@@ -55,7 +59,8 @@ struct DeleteOptions {
   bool range_confirmed = false;
 };
 std::vector<cli::Flag> delete_flags(DeleteOptions& options);
-pb::DeleteRangeRequest delete_request(const DeleteOptions& options, const cli::Arguments& arguments);
+pb::DeleteRangeRequest delete_request(const DeleteOptions& options, const cli::Arguments& arguments,
+                                      env::Dialog& dialog);
 
 // Returns whether --consistency requests a read without quorum.
 bool is_serializable(const std::string& consistency);
@@ -67,10 +72,10 @@ std::vector<std::string> split_words(std::string_view line);
 pb::Compare parse_compare(const std::string& line);
 
 // Parses a `get`, `put` or `del` command with its flags.
-pb::RequestOp parse_operation(const std::string& line);
+pb::RequestOp parse_operation(const std::string& line, env::Dialog& dialog);
 
 // Parses a text in double quotes, with Go's escapes, or in backquotes at the front of `text`, and removes it. Returns
 // nullopt if there is none.
 std::optional<std::string> take_quoted(std::string_view& text);
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::kv_syntax

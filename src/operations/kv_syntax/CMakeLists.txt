@@ -1,0 +1,4 @@
+holdfast_library(kv_syntax PROFILE cold
+  SOURCES kv_requests.cc
+  DEPENDS base env client cli proto
+  PACKAGES absl::strings)
