@@ -21,15 +21,8 @@ namespace holdfast::peer {
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
 inline constexpr std::string_view kClusterIdMismatch = "cluster ID mismatch";
 inline constexpr std::string_view kRemovedMember = "removed member";
-// Holdfast adds the next five headers to its response to /version; etcd sends none of them. kHoldfastField identifies a
-// Holdfast member.
+// Sent in the response to /version. It identifies a Holdfast member, because etcd doesn't send it.
 inline constexpr std::string_view kHoldfastField = "X-Holdfast";
-// The next four are only for rolling upgrades from 0.1.0. Later releases use cluster::MemberStatus.
-inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";     // the applied index, in hexadecimal
-inline constexpr std::string_view kSlowDiskField = "X-Holdfast-Slow-Disk";  // "true" or "false"
-inline constexpr std::string_view kFullDiskField = "X-Holdfast-Full-Disk";  // "true" or "false"
-// The server version without the cap of --max-cluster-version.
-inline constexpr std::string_view kUnlimitedVersionField = "X-Holdfast-Server-Version";
 // Sent in the response that opens a stream: the etcd release whose behaviour the member matches when it applies
 // entries.
 inline constexpr std::string_view kRulesField = "X-Holdfast-Rules";

@@ -144,13 +144,7 @@ void PeerEndpoints::serve_version(const http::HttpExchangeRef& exchange) {
   CHECK(parts_.has_value());
   const auto version = parts_->member.cluster()->version();
   const std::string storage = parts_->member.storage_version();
-  exchange->respond(200,
-                    {{"Content-Type", std::string(kJson)},
-                     {std::string(kHoldfastField), "true"},
-                     {std::string(kAppliedField), hex_id(parts_->member.applied().value)},
-                     {std::string(kUnlimitedVersionField), std::string(membership::kEtcdVersion)},
-                     {std::string(kSlowDiskField), parts_->member.has_slow_disk() ? "true" : "false"},
-                     {std::string(kFullDiskField), parts_->member.has_low_disk() ? "true" : "false"}},
+  exchange->respond(200, {{"Content-Type", std::string(kJson)}, {std::string(kHoldfastField), "true"}},
                     fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})",
                                 membership::limited_server_version(parts_->max_cluster_version, version),
                                 version ? version->to_string() : "not_decided", storage.empty() ? "unknown" : storage));

@@ -83,31 +83,13 @@ void RemoteCalls::get_status(const Request& request, const std::vector<std::stri
                              Done<cluster::MemberStatus> done) {
   http::HttpClientRequest http = get(kStatusPath);
   if (!own_urls.empty()) http.fields.emplace_back("X-Peerurls", fmt::format("{}", fmt::join(own_urls, ",")));
-  send_request(request, std::move(http),
-               [this, request, done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
-                 if (response.ok() && response->status == 404)
-                   return done(absl::UnimplementedError("it doesn't run Holdfast"));
-                 if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
-                 auto status = cluster::parse_member_status(response->body);
-                 if (!status) return done(unavailable("its status is malformed"));
-                 if (status->is_running() && status->server_version.empty())
-                   return complete_old_status(request, *std::move(status), std::move(done));
-                 done(*std::move(status));
-               });
-}
-
-// Holdfast 0.1.0 reports part of its status only in the headers of /version.
-void RemoteCalls::complete_old_status(const Request& request, cluster::MemberStatus status,
-                                      Done<cluster::MemberStatus> done) {
-  send_request(
-      request, get("/version"),
-      [status = std::move(status), done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
-        if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
-        status.has_slow_disk = response->field(kSlowDiskField) == "true";
-        status.has_full_disk = response->field(kFullDiskField) == "true";
-        status.server_version = response->field(kUnlimitedVersionField).value_or("");
-        done(std::move(status));
-      });
+  send_request(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+    if (response.ok() && response->status == 404) return done(absl::UnimplementedError("it doesn't run Holdfast"));
+    if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
+    auto status = cluster::parse_member_status(response->body);
+    if (!status) return done(unavailable("its status is malformed"));
+    done(*std::move(status));
+  });
 }
 
 void RemoteCalls::is_downgrading(const Request& request, Done<bool> done) {

@@ -38,7 +38,6 @@ class RemoteCalls final : public cluster::RemoteCluster {
                     size_t bytes_max = kDefaultResponseBytesMax);
 
  private:
-  void complete_old_status(const Request& request, cluster::MemberStatus status, Done<cluster::MemberStatus> done);
   net::IoThread& thread_;
   const TransportSettings& settings_;
 };

@@ -2,8 +2,6 @@
 
 #include <utility>
 
-#include "absl/strings/match.h"
-#include "absl/strings/str_split.h"
 #include "api/routes.h"
 #include "base/errors.h"
 #include "client/steps.h"
@@ -20,17 +18,6 @@ constexpr env::Duration kHealthReadTimeout = std::chrono::seconds(1);
 constexpr env::Duration kHealthWatchTimeout = std::chrono::seconds(3);
 constexpr env::Duration kMemberMetricsTimeout = std::chrono::seconds(10);  // Prometheus waits no longer
 constexpr size_t kWaitingRepliesMax = 256;  // for one page; far more than there are probes
-
-// The proxy's readers may be limited to a namespace, so members omit key prefixes and clients from a page for the proxy.
-// Holdfast 0.1.0 doesn't.
-std::string without_prefixes_and_clients(const std::string& page) {
-  std::string rest;
-  for (const absl::string_view line : absl::StrSplit(page, '\n', absl::SkipEmpty()))
-    if (!absl::StrContains(line, "{prefix=") && !absl::StrContains(line, ",prefix=") &&
-        !absl::StrContains(line, "{client="))
-      rest.append(line.data(), line.size()).push_back('\n');
-  return rest;
-}
 
 void send_metrics(const http::HttpReply& reply, std::string text) {
   reply.respond(200, {{"Content-Type", "text/plain; version=0.0.4"}}, std::move(text));
@@ -141,8 +128,7 @@ void StatusPages::get_member_metrics(const http::HttpReply& reply) {
 void StatusPages::respond_with_member_metrics(const absl::Status& status, const http::HttpResponse& response) {
   const auto replies = std::exchange(waiting_for_member_, {});
   if (status.ok() && response.status == 200) {
-    const std::string page = without_prefixes_and_clients(response.body);
-    for (const http::HttpReply& reply : replies) send_metrics(reply, page);
+    for (const http::HttpReply& reply : replies) send_metrics(reply, response.body);
     return;
   }
   upstream_.log.warn("failed to get a member's metrics",

@@ -15,7 +15,7 @@
 
 namespace holdfast::cluster {
 
-// A random number that identifies one process of a member. etcd and Holdfast 0.1.0 send none.
+// A random number that identifies one process of a member. etcd sends none.
 enum class Incarnation : uint64_t { unknown };
 Incarnation draw_incarnation(env::SecretRandom& random);
 

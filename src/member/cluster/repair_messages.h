@@ -20,7 +20,7 @@
 namespace holdfast::cluster {
 
 inline constexpr env::Duration kRepairTimeout = std::chrono::seconds(10);
-// The error text for a request that can't be decoded. Holdfast 0.1.0 also sends it for the kinds after `piece`.
+// The error text for a request that can't be decoded.
 inline constexpr std::string_view kMalformedRepairRequest = "the request is malformed";
 
 struct RepairRequest {

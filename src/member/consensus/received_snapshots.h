@@ -43,7 +43,7 @@ struct SnapshotDownload {
   // still write its WAL. If `is_expected` is false, it keeps more space free, so that an unneeded snapshot can't
   // trigger the NOSPACE alarm.
   void write(env::FileSystem& files, std::string_view piece);
-  // Fsyncs and closes the file. A database without a digest (from etcd or Holdfast 0.1.0) is first compared with
+  // Fsyncs and closes the file. A database without a digest (from etcd) is first compared with
   // `checksum`, and gets a digest. After an error, the file is deleted.
   absl::Status complete(env::FileSystem& files);
   // Closes and deletes the file.

@@ -30,7 +30,7 @@ class PeerCache final : public PeriodicJob {
     env::MountPoints mount_points = {};
     int64_t quota = 0;  // MemberStatus::compacts_at_bytes
     uint64_t fragmented_percent = 0;
-    // Its wall clock minus this member's monotonic clock, in nanoseconds. etcd and Holdfast 0.1.0 don't tell it.
+    // Its wall clock minus this member's monotonic clock, in nanoseconds. etcd doesn't tell it.
     std::optional<int64_t> clock_offset = {};
   };
   std::map<MemberId, Peer> peers() const;

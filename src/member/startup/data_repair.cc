@@ -128,9 +128,8 @@ void DataRepair::begin_round() {
   peers_.survey(std::move(listed), [this](RepairPeers::Survey survey) {
     survey_ = std::move(survey);
     // For example, a peer that finishes its startup between the survey's two requests responds only to the second.
-    has_failed_request_ = survey_.old_urls == 0 && std::ranges::any_of(survey_.running, [this](const auto& peer) {
-                            return std::ranges::count(survey_.donors, peer.first) == 0;
-                          });
+    has_failed_request_ = std::ranges::any_of(
+        survey_.running, [this](const auto& peer) { return std::ranges::count(survey_.donors, peer.first) == 0; });
     is_for_log_ ? recover_log() : rebuild_database(0, {});
   });
 }
@@ -164,9 +163,8 @@ void DataRepair::end_round(const std::string& obstacle) {
               "the others are lost, use `holdfastutl recover`",
         {{"reason", obstacle},
          {"corruption", message(error_)},
-         {"peer-error", survey_.etcd_urls != 0  ? "etcd members can't send data for a repair"
-                        : survey_.old_urls != 0 ? "Holdfast 0.1.0 can't send its log; upgrade those members"
-                                                : message(survey_.error)}});
+         {"peer-error",
+          survey_.etcd_urls != 0 ? "etcd members can't send data for a repair" : message(survey_.error)}});
   }
   parts_.executor.post_after(backoff_.next(parts_.executor.now()), [this] { begin_round(); });
 }
@@ -223,7 +221,7 @@ void DataRepair::fetch_database(Index needed, const std::string& obstacle,
 // An ordinary power cut must not need an operator, nor all members.
 bool DataRepair::may_drop_torn_tail() const {
   return local_.summary.end == wal::LogEnd::torn &&
-         (local_.peer_urls.empty() || survey_.has_leader || survey_.etcd_urls + survey_.old_urls != 0 || is_overdue());
+         (local_.peer_urls.empty() || survey_.has_leader || survey_.etcd_urls != 0 || is_overdue());
 }
 
 void DataRepair::drop_torn_tail() {

@@ -307,7 +307,6 @@ void RepairPeers::survey(std::set<std::string> further_urls, UniqueFunction<void
           machines.push_back({urls[i]});
           if (!responses[i].ok()) {
             survey.error.Update(absl::UnavailableError(fmt::format("{}: {}", urls[i], message(responses[i].status()))));
-            if (message(responses[i].status()).contains(cluster::kMalformedRepairRequest)) ++survey.old_urls;
             continue;
           }
           // After --force-new-cluster, the removed members have a different history under the same cluster ID.

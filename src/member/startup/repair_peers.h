@@ -52,9 +52,9 @@ class RepairPeers {
     std::vector<std::string> donors;       // the URLs of the members in `logs`
     std::map<std::string, Index> running;  // the URLs of members that can send a snapshot, with their applied indexes
     bool has_leader = false;
-    size_t etcd_urls = 0, old_urls = 0;  // of members that can't report their logs: etcd, and Holdfast 0.1.0
-    std::string removed_by;              // the URL of a member that has removed this one
-    absl::Status error;                  // of the first URL that failed
+    size_t etcd_urls = 0;    // of etcd members, which can't report their logs
+    std::string removed_by;  // the URL of a member that has removed this one
+    absl::Status error;      // of the first URL that failed
   };
   // Asks all known peers, and the members at `further_urls`, for their state.
   void survey(std::set<std::string> further_urls, UniqueFunction<void(Survey)> done);

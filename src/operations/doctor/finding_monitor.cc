@@ -53,8 +53,7 @@ void add_peer(ClusterReport& report, const cluster::MemberStatus& self, const me
     adopt_view(peer, *status);
     peer.inspection.set_version(status->health.release);
     peer.inspection.set_rules_digest(status->health.rules_digest);
-    if (status->health.release.empty())
-      peer.inspection_error = absl::UnavailableError("it has just started, or runs Holdfast 0.1.0");
+    if (status->health.release.empty()) peer.inspection_error = absl::UnavailableError("it has just started");
   }
 }
 

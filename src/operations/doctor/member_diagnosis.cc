@@ -71,7 +71,6 @@ std::string advice_to_proceed(const std::string& reason) {
        "(docs/backup.md)."},
       {"list", "Give all members the same member list, with the right names and URLs."},
       {"doesn't respond", "Start that member, and check its URL and the network."},
-      {"doesn't answer", "Start that member, and check its URL and the network."},  // from Holdfast 0.1.0
       {"catching up", "Wait for the member to catch up."}};
   for (const auto& [word, advice] : kAdvice)
     if (mentions(reason, {word})) return std::string(advice);

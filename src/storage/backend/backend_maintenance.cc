@@ -30,7 +30,6 @@ BackendMaintenance::BackendMaintenance(Engine& engine, const BackendOptions& opt
                                                         env::exponential_buckets(0.1, 2, 13))),
       defragment_inflight_(environment.metrics.gauge(
           "etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.")) {
-  environment.metrics.gauge("holdfast_backend_has_checksums", "Always 1. Kept for compatibility with 0.1.0.").set(1);
 }
 
 void BackendMaintenance::defragment(std::function<void(absl::Status)> done) {

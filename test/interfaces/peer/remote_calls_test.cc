@@ -69,18 +69,13 @@ TEST_F(RemoteCallsTest, MembersWithTheClustersId) {
   EXPECT_TRUE(absl::IsUnavailable(members().status()));
 }
 
-TEST_F(RemoteCallsTest, StatusOfTheFirstReleaseIsCompletedFromItsVersionHeaders) {
-  const auto status = [&] {
-    return wait<cluster::MemberStatus>([&](auto done) { remote.get_status(request(), {}, std::move(done)); }).value();
-  };
-  server.responses["/version"].fields = {{"X-Holdfast-Full-Disk", "true"}, {"X-Holdfast-Server-Version", "3.7.4"}};
-  server.responses["/holdfast/status"].body = R"({"state":"running","id":7})";
-  EXPECT_EQ(status(), (cluster::MemberStatus{.id = MemberId(7), .server_version = "3.7.4", .has_full_disk = true}));
-  const cluster::MemberStatus current{
+TEST_F(RemoteCallsTest, StatusTakesOneRequest) {
+  const cluster::MemberStatus sent{
       .id = MemberId(7), .server_version = "3.7.5", .has_corruption = true, .is_stopping = true};
-  server.responses["/holdfast/status"].body = to_json(current);
-  EXPECT_EQ(status(), current);
-  EXPECT_EQ(server.requests, 3);
+  server.responses["/holdfast/status"].body = to_json(sent);
+  EXPECT_EQ(wait<cluster::MemberStatus>([&](auto done) { remote.get_status(request(), {}, std::move(done)); }).value(),
+            sent);
+  EXPECT_EQ(server.requests, 1);
 }
 
 // RAFT-29
