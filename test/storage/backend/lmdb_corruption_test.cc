@@ -338,26 +338,5 @@ TEST_F(LmdbCorruptionTest, SweepsSeeTheCommitsBetweenTheirSteps) {
   EXPECT_TRUE(engine->corruption().empty());
 }
 
-// It must not count as corrupt, or the member would replace it.
-TEST_F(LmdbCorruptionTest, FileWithoutChecksumsIsRefusedAndKept) {
-  MDB_env* env = nullptr;
-  ASSERT_EQ(mdb_env_create(&env), 0);
-  mdb_env_set_maxdbs(env, lmdb::kTreeCount);
-  ASSERT_EQ(mdb_env_open(env, options.path.c_str(), MDB_NOSUBDIR, 0600), 0);
-  for (size_t tree = 0; tree < lmdb::kTreeCount; ++tree) {
-    MDB_txn* txn = nullptr;
-    MDB_dbi dbi = 0;
-    ASSERT_EQ(mdb_txn_begin(env, nullptr, 0, &txn), 0);
-    ASSERT_EQ(mdb_dbi_open(txn, std::string(lmdb::tree_name(tree)).c_str(), MDB_CREATE, &dbi), 0);
-    ASSERT_EQ(mdb_txn_commit(txn), 0);
-  }
-  mdb_env_close(env);
-  const std::string before = *env::read_file(files, options.path, 1 << 30);
-  const absl::Status status = open().status();
-  EXPECT_TRUE(absl::IsFailedPrecondition(status) && !is_corruption(status)) << status;
-  EXPECT_NE(status.message().find("0.1.0"), std::string::npos) << status;
-  EXPECT_EQ(*env::read_file(files, options.path, 1 << 30), before);
-}
-
 }  // namespace
 }  // namespace holdfast::backend

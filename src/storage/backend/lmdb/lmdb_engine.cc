@@ -9,6 +9,7 @@
 #include "backend/lmdb/lmdb_rebuild.h"
 #include "backend/lmdb/lmdb_sweeps.h"
 #include "backend/lmdb/lmdb_writer.h"
+#include "backend/lmdb/unchecksummed_file.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "base/mutant.h"
@@ -438,6 +439,31 @@ absl::Status LmdbEngine::take_place_of(Engine& predecessor) {
   return absl::OkStatus();
 }
 
+// Replaces the file options.path, which `old` reads, with a verified copy in the current format. The caller holds its
+// lock, and must then fsync the directory. Even a corrupt file is kept, because it may be the only copy.
+absl::Status add_checksums(DatabaseFile& old, const LmdbOptions& options, env::FileSystem& files, env::Process& process,
+                           Logger& log) {
+  log.audited(Audited::restore, LogLevel::info, "adding checksums to the database", {{"path", options.path}});
+  LmdbOptions copy = options;
+  copy.path += kSuccessorSuffix;
+  const auto replace = [&]() -> absl::Status {
+    ASSIGN_OR_RETURN(const uint64_t bytes, check_unchecksummed_file(old));
+    RETURN_IF_ERROR(check_space_for_copy(files, options.path, bytes));
+    ASSIGN_OR_RETURN(const auto env, create_env(options, kSuccessorSuffix, files, log));
+    LmdbEngine engine(copy, files, process, log, nullptr, env);
+    RETURN_IF_ERROR(import_unchecksummed_file(old, engine));
+    return move_env(*env, copy.path, options, files);
+  };
+  const absl::Status status = replace();
+  if (status.ok()) return absl::OkStatus();
+  remove_file(files, copy.path).IgnoreError();
+  const bool is_corrupt = is_corruption(status);
+  return make_status(
+      is_corrupt ? absl::StatusCode::kFailedPrecondition : status.code(),
+      fmt::format("can't add checksums to {}, which is unchanged: {}{}", options.path, message(status),
+                  is_corrupt ? ". Check the disk, and then replace this member or restore a snapshot" : ""));
+}
+
 class ClosedFileRebuild final : public OfflineRebuild {
  public:
   ClosedFileRebuild(LmdbOptions options, env::FileSystem& files, std::unique_ptr<env::File> guard)
@@ -510,11 +536,15 @@ absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions&
 
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log) {
-  auto guard = lock_database(files, options.path);
-  if (!guard.ok()) return guard.status();
+  ASSIGN_OR_RETURN(const std::shared_ptr<env::File> guard, lock_database(files, options.path));
   for (const char* suffix : {kDefragmentSuffix, kSuccessorSuffix})
     remove_file(files, options.path + suffix).IgnoreError();
-  return open_or_create(options, files, process, log, *std::move(guard));
+  auto engine = open_or_create(options, files, process, log, guard);
+  if (!absl::IsFailedPrecondition(engine.status())) return engine;
+  ASSIGN_OR_RETURN(const auto old, open_unchecksummed_file(files, options.path));
+  if (old == nullptr) return engine;
+  RETURN_IF_ERROR(add_checksums(*old, options, files, process, log));
+  return open_or_create(options, files, process, log, guard);
 }
 
 bool is_in_use(env::FileSystem& files, const std::string& path) {

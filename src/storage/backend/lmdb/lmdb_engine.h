@@ -55,10 +55,10 @@ bool lacks_address_space(const absl::Status& status);
 
 // Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as
 // `files`. If the newest state is corrupt in its meta page or its small buckets, the file is rolled back to the
-// previous commit.
+// previous commit. A file without checksums is replaced by a verified copy that has them.
 // Errors: Unavailable (another process has the file open), FailedPrecondition (not a Holdfast backend file, for example
 // etcd's bbolt file), is_corruption(), ResourceExhausted (disk full), PermissionDenied, NotFound, Unknown. A failed
-// open doesn't change an existing file.
+// open doesn't change the records of an existing file.
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log);
 

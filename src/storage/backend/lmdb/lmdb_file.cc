@@ -5,6 +5,7 @@
 #include "backend/compression.h"
 #include "backend/lmdb/lmdb_reader.h"
 #include "backend/lmdb/lmdb_state.h"
+#include "backend/lmdb/unchecksummed_file.h"
 #include "base/errors.h"
 
 namespace holdfast::backend {
@@ -74,7 +75,11 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_file(env::FileSystem& files, 
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path) {
-  return open_file(files, path, lmdb::Needed::small_parts);
+  auto file = open_file(files, path, lmdb::Needed::small_parts);
+  if (!absl::IsFailedPrecondition(file.status())) return file;
+  ASSIGN_OR_RETURN(auto old, open_unchecksummed_file(files, path));
+  if (old == nullptr) return file;
+  return old;
 }
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path) {

@@ -331,12 +331,9 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
   if (!more.ok()) return more.status();
   if (entries == meta.main.entries && foreign == entries)
     return failed_precondition("is an LMDB file of another program, or of a later version of Holdfast");
-  if (entries != meta.main.entries || foreign != 0 || (prefixed != 0 && prefixed != entries))
+  if (entries != meta.main.entries || foreign != 0 || (prefixed != 0 && (prefixed != entries || !has_summary)))
     return corrupt_page(meta.main.root, "has a wrong list of buckets");
-  if (!has_summary)
-    return failed_precondition(
-        "has no checksums, so a development version before 0.1.0 wrote it. Run Holdfast 0.1.0 on it until "
-        "the metric holdfast_backend_has_checksums is 1. Nothing was changed");
+  if (!has_summary) return failed_precondition("has no checksums");
   for (size_t i = 0; i < kTreeCount; ++i) {
     const Tree& tree = state.trees[i];
     if (!named[i] || tree.flags != 0 || (tree.root == kNoPage) != (tree.entries == 0) ||

@@ -5,7 +5,7 @@
 // main tree, which names the others, also holds a summary: the number of the transaction, and a Digest of each tree.
 // The checksums reveal a changed record. The summary reveals lost records, and pages of an earlier state.
 //
-// Files from before Holdfast 0.1.0 that have no checksums and no summary are rejected with FailedPrecondition.
+// A file without checksums and without a summary is rejected with FailedPrecondition; see unchecksummed_file.h.
 #pragma once
 
 #include <array>
