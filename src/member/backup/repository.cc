@@ -6,6 +6,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
+#include "backup/manifestless_format.h"
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
@@ -179,16 +180,28 @@ const Timeline* Manifest::find(const std::string& timeline) const {
 bool Manifest::is_contested() const { return std::ranges::count(timelines, false, &Timeline::has_ended) > 1; }
 
 absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& keys, Trust trust) {
-  auto directories = store.list("");
-  RETURN_IF_ERROR(directories.status());
-  std::erase_if(*directories, [](const std::string& name) { return timeline_number(name) == 0; });
-  std::ranges::stable_sort(*directories, std::greater(), timeline_number);
+  ASSIGN_OR_RETURN(const auto root, store.list(""));
+  absl::StatusOr<Repository> repository = read_repository(store, root, keys, trust);
+  if (repository.ok() ? !repository->manifest.timelines.empty() : !absl::IsNotFound(repository.status()))
+    return repository;
+  ASSIGN_OR_RETURN(const auto histories, manifestless::list_histories(store, root));
+  if (histories.empty()) return repository;
+  return failed_precondition(
+      "this backup has an earlier format, without a manifest. Convert it by running `holdfastutl backup import` with "
+      "the "
+      "same --backup-url and --backup-key-file; if the store is read-only, add --into=NEW_URL");
+}
+
+absl::StatusOr<Repository> read_repository(ObjectStore& store, const std::vector<std::string>& root,
+                                           const UserKeys& keys, Trust trust) {
+  std::vector<std::string> directories = root;
+  std::erase_if(directories, [](const std::string& name) { return timeline_number(name) == 0; });
+  std::ranges::stable_sort(directories, std::greater(), timeline_number);
   const auto originals = list_manifests(store);
   RETURN_IF_ERROR(originals.status());
   std::vector<ManifestName> names = *originals;
-  for (size_t i = 0; i < std::min(directories->size(), kDirectoriesTriedMax) && names.size() == originals->size();
-       ++i) {
-    const auto copies = list_manifests(store, (*directories)[i] + "/");
+  for (size_t i = 0; i < std::min(directories.size(), kDirectoriesTriedMax) && names.size() == originals->size(); ++i) {
+    const auto copies = list_manifests(store, directories[i] + "/");
     if (absl::IsUnavailable(copies.status())) return copies.status();
     if (copies.ok()) names.insert(names.end(), copies->begin(), copies->end());
   }
@@ -200,15 +213,15 @@ absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& k
     return absl::DataLossError(
         "the backup was deleted, but the bucket has its versions. To restore them, add as-of=TIME to the URL, with a "
         "time before the deletion");
-  if (absl::IsNotFound(repository.status()) && !directories->empty())
+  if (absl::IsNotFound(repository.status()) && !directories.empty())
     return absl::DataLossError(
         fmt::format("the backup has the timeline {}, but no manifest. Check its mount. If it is permanently lost, "
                     "create a new one with `holdfastctl backup adopt`",
-                    directories->front()));
+                    directories.front()));
   if (!repository.ok()) return repository;
   repository->highest_generation = highest_generation(*repository, *originals, false);
   repository->is_unsettled |= highest_generation(*repository, *originals, true) > repository->generation;
-  repository->directories = *std::move(directories);
+  repository->directories = std::move(directories);
   return repository;
 }
 

@@ -103,8 +103,12 @@ enum class Trust : uint8_t {
   readable,    // or an older one, if the keys don't open that, or it is corrupt
   unverified,  // without keys, any manifest; good only for showing names
 };
-// Errors: NotFound if there is no trace of a repository, Unauthenticated for wrong keys, DataLoss, Unimplemented.
+// Errors: NotFound if there is no trace of a repository, Unauthenticated for wrong keys, DataLoss, Unimplemented,
+// FailedPrecondition if the store has only a backup that import_manifestless() must convert first.
 absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& keys, Trust trust = Trust::newest);
+// Like open_repository(), but ignores a backup without a manifest. `root` is the listing of the store's root.
+absl::StatusOr<Repository> read_repository(ObjectStore& store, const std::vector<std::string>& root,
+                                           const UserKeys& keys, Trust trust = Trust::newest);
 
 // Returns a new repository, which update_repository() then stores.
 Repository new_repository(const UserKeys& keys, int64_t now, env::SecretRandom& random);
