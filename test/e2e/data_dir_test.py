@@ -77,7 +77,7 @@ class DataDir(unittest.TestCase):
         self.refused(server, "has format 1.1")
 
     def test_directories_of_all_releases_can_be_used(self):
-        """released_data/make has written each of them before a release. They must never change."""
+        """The archives of 0.1.0 and 0.2.0, which must never change. released_data_test.py has the later ones."""
         archives = glob.glob(HERE + "/released_data/*.tar.gz")
         self.assertTrue(archives)
         for archive in archives:
