@@ -1,24 +1,35 @@
-"""Upgrades clusters from Holdfast 0.1.0, and repairs corruption while both releases run."""
-import hashlib
+"""Upgrades clusters from the release that tools/build-previous names, rolls them back, and repairs corruption while both run."""
+import concurrent.futures
+import contextlib
+import itertools
 import os
 import pathlib
 import subprocess
+import threading
 
 import harness
 from auto_case import AutoCase, voters_of, wipe
 from disk_faults_test import connect, overwrite, value_of, zero_around, zero_meta_pages, zero_page
-from history import Load
+from history import QUICK, Load
 from monitor_case import ctl, enable_auth
+from rpc import Client, grpc
 
 PREVIOUS = os.environ["HOLDFAST_PREVIOUS"]
 PREVIOUS_UTL = PREVIOUS + "utl"
 KEYS = 200
 POD = "/registry/pods/default/pod"
-POD_VALUE = b"k8s\0" + b"terminationMessagePath /dev/termination-log " * 50  # compressed since 0.2.0
+POD_VALUE = b"k8s\0" + b"terminationMessagePath /dev/termination-log " * 50  # is stored compressed
 
 
-def files_of(member):
-    return {file: hashlib.sha1(file.read_bytes()).digest() for file in pathlib.Path(member.data_dir).rglob("*") if file.is_file()}
+def write_new_keys(member, acknowledged, stopping):
+    """Writes one new key after another through the member, and notes the revision of each acknowledged write."""
+    with contextlib.closing(Client(f"{member.host}:{member.client_port}", **QUICK)) as client:
+        for number in itertools.count():
+            if stopping.wait(0.02):
+                return
+            key = f"ledger/{member.name}/{number}".encode()
+            with contextlib.suppress(grpc.RpcError):
+                acknowledged[key] = client.Put(key=key, value=key[::-1]).header.revision
 
 
 class Upgrade(AutoCase):
@@ -30,9 +41,9 @@ class Upgrade(AutoCase):
                 client.Put(key=b"k%05d" % number, value=value_of(number))
         return cluster
 
-    def upgrade(self, member):
+    def upgrade(self, member, binary=harness.HOLDFAST):
         member.stop()
-        member.binary = harness.HOLDFAST
+        member.binary = binary
         return member.start().wait_ready()
 
     def assert_has_all_keys(self, member):
@@ -59,20 +70,49 @@ class Upgrade(AutoCase):
         for member in cluster.start().members:
             self.assert_has_all_keys(member)
 
-    def test_rolling_upgrade_under_load(self):
-        cluster = self.new_cluster(3)
+    def previous_cluster(self, *flags):
+        cluster = self.new_cluster(3, *flags)
         for number, member in enumerate(cluster.members, 1):
             member.number, member.binary = number, PREVIOUS
-        load = Load(cluster.start().members)
-        self.addCleanup(load.abandon)
-        load.wait_for_progress(200, 120)
+        return cluster.start()
+
+    def roll(self, cluster, binary, wait_for_progress):
+        """Restarts one member at a time with the binary. Each member leads in each mix of the releases."""
+        wait_for_progress()
         for member in cluster.members:
-            self.upgrade(member)
+            self.upgrade(member, binary)
             for leader in cluster.members:
                 cluster.leader().etcdctl("move-leader", leader.hex_id())
-                load.wait_for_progress(100, 120)
+                wait_for_progress()
             cluster.assert_equal_hashes(self)
-        load.finish(self, cluster)  # checks linearizability and the watches
+
+    def test_rolling_upgrade_under_load_is_linearizable(self):
+        cluster = self.previous_cluster()
+        load = Load(cluster.members)
+        self.addCleanup(load.abandon)
+        self.roll(cluster, harness.HOLDFAST, lambda: load.wait_for_progress(100, 120))
+        load.finish(self, cluster)  # also checks the watches
+
+    def test_rolling_upgrade_and_rollback_under_load_keep_each_acknowledged_write(self):
+        cluster, acknowledged, stopping = self.previous_cluster("--snapshot-count=100"), {}, threading.Event()
+        pool = self.enterContext(concurrent.futures.ThreadPoolExecutor())
+        self.addCleanup(stopping.set)
+        writers = [pool.submit(write_new_keys, member, acknowledged, stopping) for member in cluster.members]
+
+        def wait_for_progress():
+            wanted = len(acknowledged) + 50
+            self.eventually(lambda: len(acknowledged), lambda count: count >= wanted)
+
+        for binary in harness.HOLDFAST, PREVIOUS:
+            self.roll(cluster, binary, wait_for_progress)
+            expected = {(key, key[::-1], revision) for key, revision in acknowledged.copy().items()}
+            for member in cluster.members:
+                with connect(member) as client:
+                    stored = client.Range(key=b"ledger/", range_end=b"ledger0").kvs
+                self.assertEqual(expected - {(each.key, each.value, each.mod_revision) for each in stored}, set(), member.name)
+        stopping.set()
+        for writer in writers:
+            writer.result()
 
     def test_certificates_and_users_of_the_previous_release_keep_working(self):
         cluster = self.auto_cluster(3)
@@ -101,74 +141,34 @@ class Upgrade(AutoCase):
                 self.assertIn("permission denied", ctl(member, "--user=alice:pw", "get", "k00000").stderr)
                 self.assertEqual(len(as_root(member, "get", "k0", "--prefix", "--keys-only").split()), KEYS)
 
-    def assert_downgrade_is_refused(self, member):
-        member.binary, before = PREVIOUS, files_of(member)
-        self.assertIn("has format 2", member.start_in_vain())
-        for command in "defrag", "migrate":
-            self.assertIn(b"has format 2", subprocess.run([PREVIOUS_UTL, command, "--data-dir", member.data_dir], capture_output=True).stderr)
-        self.assertEqual(files_of(member), before)
-
-    def test_a_downgrade_in_place_is_refused(self):
-        member = self.upgrade(self.start_previous(self.new_cluster(1)).members[0])
-        for stop in member.kill, member.stop:
-            stop()
-            self.assert_downgrade_is_refused(member)
-            self.assert_has_all_keys(self.upgrade(member))
-
-    def test_a_downgrade_after_a_restore_by_this_release_is_refused(self):
-        cluster = self.start_previous(self.new_cluster(1))
-        member, snapshot = cluster.members[0], f"{cluster.folder}/snapshot.db"
-        ctl(member, "snapshot", "save", snapshot)
-        wipe(member)
-        subprocess.run([harness.UTL, "snapshot", "restore", snapshot, f"--data-dir={member.data_dir}"], check=True)
-        self.assert_downgrade_is_refused(member)
-
-    def test_a_failed_first_start_allows_a_downgrade(self):
-        member = self.start_previous(self.new_cluster(1)).members[0]
-        member.stop()
-        database = pathlib.Path(member.data_dir, "member/snap/db")
-        aside = database.rename(f"{member.data_dir}.db")
-        member.binary = harness.HOLDFAST
-        self.assertIn("is missing", member.start_in_vain())
-        aside.rename(database)
-        member.binary = PREVIOUS
-        self.assert_has_all_keys(member.start().wait_ready())
-
-    def upgrade_and_use_new_features(self, cluster):
-        directory = pathlib.Path(self.start_previous(cluster).folder)
-        (directory / "backup").mkdir()
-        (directory / "quotas").write_text("/registry/pods/ limit=1MB\n")
-        backup = f"--backup-url={directory}/backup"
-        for member in cluster.members:
-            member.stop()
-            member.binary = harness.HOLDFAST
-            member.start(backup, "--backup-unencrypted", "--backup-interval=1s", f"--prefix-quotas-file={directory}/quotas").wait_ready()
-        with connect(cluster.leader()) as client:
-            client.Put(key=POD.encode(), value=POD_VALUE)
-        for command in ["defrag", "--cluster"], ["scrub"], ["backup", "snapshot"], ["backup", "verify", backup]:
-            self.eventually(lambda words=command: ctl(member, *words), lambda result: result.returncode == 0)
-        return cluster
+    def test_the_backup_continues_through_an_upgrade_and_a_rollback(self):
+        cluster = self.new_cluster(3)
+        store, quotas = pathlib.Path(cluster.folder, "backup"), pathlib.Path(cluster.folder, "quotas")
+        store.mkdir()
+        quotas.write_text("/registry/pods/ limit=1MB\n")
+        cluster.flags += [f"--backup-url={store}", "--backup-unencrypted", "--backup-interval=1s", f"--prefix-quotas-file={quotas}"]
+        self.start_previous(cluster)
+        for binary in PREVIOUS, harness.HOLDFAST, PREVIOUS:
+            for member in cluster.members:
+                if member.binary != binary:
+                    self.upgrade(member, binary)
+            with connect(cluster.leader()) as client:
+                client.Put(key=POD.encode(), value=POD_VALUE)
+            for command in ["defrag", "--cluster"], ["scrub"], ["backup", "snapshot"], ["backup", "verify", f"--backup-url={store}"]:
+                self.eventually(lambda words=command, member=member: ctl(member, *words), lambda result: result.returncode == 0)
+            self.assert_has_old_and_new_keys(member)
+        listed = subprocess.run([PREVIOUS_UTL, "backup", "list", f"--backup-url={store}"], check=True, capture_output=True, text=True)
+        self.assertEqual(listed.stdout.count("Timeline "), 1, listed.stdout)
 
     def assert_has_old_and_new_keys(self, member):
         self.assert_has_all_keys(member)
         self.assertEqual(ctl(member, "get", POD, "--print-value-only").stdout, POD_VALUE.decode() + "\n")
 
-    def test_a_downgrade_by_replacing_the_members(self):
-        cluster = self.upgrade_and_use_new_features(self.auto_cluster(3))
-        cluster.leader().put("key", "value")
-        for index, member in enumerate(cluster.members):
-            other = cluster.members[index - 1]
-            before = self.eventually(lambda other=other: voters_of(other), bool)
-            member.stop()
-            self.assert_downgrade_is_refused(member)
-            wipe(member)
-            self.wait_for_new_id(member.start(), other, before)
-            self.assert_has_old_and_new_keys(member)
-            cluster.assert_equal_hashes(self)
-
-    def test_a_downgrade_by_restoring_a_snapshot(self):
-        cluster = self.upgrade_and_use_new_features(self.new_cluster(1))
-        member, snapshot = cluster.members[0], f"{cluster.folder}/snapshot.db"
+    def test_the_previous_release_restores_a_snapshot_of_this_one(self):
+        cluster = self.start_previous(self.new_cluster(1))
+        member, snapshot = self.upgrade(cluster.members[0]), f"{cluster.folder}/snapshot.db"
+        with connect(member) as client:
+            client.Put(key=POD.encode(), value=POD_VALUE)
         ctl(member, "snapshot", "save", snapshot)
         wipe(member)
         subprocess.run([PREVIOUS_UTL, "snapshot", "restore", snapshot, f"--data-dir={member.data_dir}", f"--name={member.name}",
