@@ -8,8 +8,9 @@ import shutil
 import subprocess
 import tempfile
 
-import harness
 import pytest
+
+import harness
 import rpc
 from cluster_harness import harness_wait
 from released_contents import LONG_NAME, PASSWORDS, Session, cluster_of, describe, describe_members
