@@ -40,7 +40,7 @@ def files_in(folder):
 
 
 def run(*command, fails=False, cwd=None):
-    done = subprocess.run([str(each) for each in command], capture_output=True, text=True, cwd=cwd)
+    done = subprocess.run([str(each) for each in command], check=False, capture_output=True, text=True, cwd=cwd)
     assert done.returncode == int(fails), done.stdout + done.stderr
     return done.stdout + done.stderr * fails
 
