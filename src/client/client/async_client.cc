@@ -21,6 +21,9 @@ constexpr env::Duration kSyncTimeout = std::chrono::seconds(5);
 // attempt that expires, because checking a password can be slow.
 constexpr env::Duration kLoginTimeoutMin = std::chrono::seconds(5), kLoginTimeoutMax = std::chrono::minutes(1);
 
+// The time for a response, after the time for connecting. A server gives up on a write after 7 s by default.
+constexpr env::Duration kDefaultResponseTime = std::chrono::seconds(20);
+
 constexpr const char* kApiVersion = "3.7";
 constexpr const char* kConnectionError = "holdfast.client/connection";  // the payload that connection_error() returns
 
@@ -42,6 +45,12 @@ bool only_reads(const AsyncClient::Request& request) {
 }
 
 }  // namespace
+
+std::optional<BoundedDuration> default_timeout_of(const Options& options) {
+  if (options.request_timeout) return options.request_timeout->count() > 0 ? options.request_timeout : std::nullopt;
+  if (options.connect_timeout.count() <= 0 || !options.leasing_prefix.empty()) return std::nullopt;
+  return options.connect_timeout + kDefaultResponseTime;
+}
 
 // A call with all its attempts. It is the transport's listener for each of them.
 class AsyncClient::RepeatedCall final : public TransportCall,
@@ -72,12 +81,14 @@ class AsyncClient::RepeatedCall final : public TransportCall,
       });
       return;
     }
+    const bool checks_connection = !options_.timeout && request_.connect_timeout.count() > 0;
+    if (!options_.timeout) options_.timeout = request_.default_timeout;
     if (options_.timeout) {
-      deadline_ = executor().now() + std::min(*options_.timeout, kTimeoutMax);
+      deadline_ = executor().now() + *options_.timeout;
       deadline_timer_ = executor().post_at(deadline_, [this] { on_deadline(); });
     }
     proceed();
-    if (!options_.timeout && request_.connect_timeout.count() > 0) check_connection_later();
+    if (checks_connection) check_connection_later();
   }
 
   bool waits_for_login() const { return waits_for_login_; }
@@ -210,8 +221,8 @@ class AsyncClient::RepeatedCall final : public TransportCall,
   }
 
   void check_connection_later() {
-    deadline_timer_ = executor().post_after(request_.connect_timeout, [this] {
-      deadline_timer_ = 0;
+    connection_timer_ = executor().post_after(request_.connect_timeout, [this] {
+      connection_timer_ = 0;
       const absl::Status failure = client_->connection_failure(waits_for_login_ ? "" : options_.endpoint);
       const bool was_sent = std::exchange(was_sent_, call_ != nullptr);
       failure.ok() || was_sent ? check_connection_later() : end(failure);
@@ -231,6 +242,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     AsyncClient& client = *std::exchange(client_, nullptr);
     client.executor().cancel(timer_);
     client.executor().cancel(deadline_timer_);
+    client.executor().cancel(connection_timer_);
     balancer_->forget(ticket_);
     if (call_) std::exchange(call_, nullptr)->cancel();
     client.release(std::move(balancer_));
@@ -242,7 +254,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
 
   AsyncClient* client_;  // null after the end
   const Request request_;
-  const CallOptions options_;
+  CallOptions options_;
   const Login login_;
   const bool ordered_;                   // see Options::monotonic_reads
   const int64_t newest_revision_;        // when the call began
@@ -253,6 +265,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
   std::string token_;
   env::Instant deadline_{};
   env::TimerId deadline_timer_ = 0;
+  env::TimerId connection_timer_ = 0;
   env::TimerId timer_ = 0;
   uint64_t ticket_ = 0;
   size_t attempts_ = 0;
@@ -327,7 +340,8 @@ void AsyncClient::sync(const CallOptions& options, UniqueFunction<void(const abs
   unary({.path = path_of<pb::MemberListRequest>,
          .retry = method_of(&request).retry,
          .message = serialize_small(request),
-         .connect_timeout = options_.connect_timeout},
+         .connect_timeout = options_.connect_timeout,
+         .default_timeout = default_timeout_of(options_)},
         options, [this, done = std::move(done)](absl::Status status, std::string_view bytes) mutable {
           pb::MemberListResponse list;
           if (status.ok()) status = parse_response(bytes, list);

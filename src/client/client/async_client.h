@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -21,6 +22,9 @@
 #include "client/transport.h"
 
 namespace holdfast::client {
+
+// Returns the timeout of requests that have none of their own. See Options::request_timeout.
+std::optional<BoundedDuration> default_timeout_of(const Options& options);
 
 class AsyncClient {
  public:
@@ -44,6 +48,8 @@ class AsyncClient {
     Body body = Body::complete;
     // A call without a timeout fails with UNAVAILABLE if no endpoint is reachable for this long. 0: it keeps waiting.
     env::Duration connect_timeout{};
+    // The timeout of a call that has none of its own. connect_timeout applies, too.
+    std::optional<BoundedDuration> default_timeout{};
   };
   // Starts a call. `events` runs in later tasks. It is shared with the call until that has ended.
   std::shared_ptr<TransportCall> start(Request request, const CallOptions& options, std::shared_ptr<CallEvents> events);

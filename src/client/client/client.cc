@@ -9,6 +9,8 @@
 #include "base/errors.h"
 #include "client/client_core.h"
 #include "client/response_queue.h"
+#include "client/snapshot_hash.h"
+#include "client/txn.h"
 #include "client/watcher.h"
 
 namespace holdfast::client {
@@ -23,6 +25,42 @@ absl::Status with_connection_error(absl::Status status, const absl::Status& fail
   failure.ForEachPayload([&](auto name, const absl::Cord& value) { status.SetPayload(name, value); });
   return status;
 }
+
+// Waits until the server has created a watch, with the same timeouts as a unary call.
+absl::Status wait_for_creation(Client::Core& core, const std::future<void>& created, const CallOptions& options) {
+  const bool checks_connection = !options.timeout && core.connect_timeout.count() > 0;
+  env::Duration left = options.timeout.value_or(core.default_timeout.value_or(kTimeoutMax));
+  while (true) {
+    const env::Duration step = checks_connection ? std::min(left, core.connect_timeout) : left;
+    if (created.wait_for(step) == std::future_status::ready) return absl::OkStatus();
+    absl::Status failure;
+    core.run([&] { failure = core.async->connection_failure(options.endpoint); });
+    left -= step;
+    if (left.count() <= 0) return with_connection_error(error(EtcdError::deadline_exceeded), failure);
+    RETURN_IF_ERROR(failure);
+  }
+}
+
+// True for the unary calls that take longer as the database grows.
+bool scans_database(std::string_view path, std::string_view message) {
+  if (path == path_of<pb::CompactionRequest>) {
+    pb::CompactionRequest compaction;
+    return parse_message(message, compaction) && compaction.physical();
+  }
+  return path == path_of<pb::DefragmentRequest> || path == path_of<pb::HashRequest> ||
+         path == path_of<pb::HashKVRequest>;
+}
+
+// Checks the responses of a stream as a whole.
+template <class Response>
+struct StreamCheck {
+  void add(const Response&) {}
+  absl::Status verify() { return absl::OkStatus(); }
+};
+template <>
+struct StreamCheck<pb::SnapshotResponse> : SnapshotHash {
+  void add(const pb::SnapshotResponse& response) { SnapshotHash::add(response.blob()); }
+};
 
 }  // namespace
 
@@ -39,15 +77,17 @@ class CallReader final : public CallEvents {
       return queue->end(absl::InternalError("the response can't be parsed"));
     }
     remove_prefix(key_prefix_, response);
+    check_.add(response);
     if (!queue->push(std::move(response))) call->pause();
   }
-  void on_end(const absl::Status& status, Sent) override { queue->end(status); }
+  void on_end(const absl::Status& status, Sent) override { queue->end(status.ok() ? check_.verify() : status); }
 
   std::shared_ptr<ResponseQueue<Response>> queue;  // shared with the stream
   std::shared_ptr<TransportCall> call;             // shared with the client
 
  private:
   const std::string key_prefix_;
+  StreamCheck<Response> check_;
 };
 
 // Moves the responses of a watch to a queue. While the queue is full, the watch is paused.
@@ -94,6 +134,7 @@ Client::Core::Core(std::unique_ptr<Transport> connections, Options options)
     : key_prefix(options.key_prefix),
       first_renewal_timeout(std::max(options.dial_timeout, Options().dial_timeout) + std::chrono::seconds(1)),
       connect_timeout(options.connect_timeout),
+      default_timeout(default_timeout_of(options)),
       transport(std::move(connections)),
       tasks(std::make_shared<ClientTasks>(transport->executor())) {
   run([&] {
@@ -227,15 +268,18 @@ absl::Status Client::Core::decode(std::string_view bytes, google::protobuf::Mess
 void Client::Core::start(const char* path, Retry retry, std::string message, const CallOptions& options,
                          AsyncClient::Done done) {
   transport->executor().post(
-      [this, path, retry, message = std::move(message), options, done = std::move(done)]() mutable {
+      [this, path, retry, message = std::move(message), options = options, done = std::move(done)]() mutable {
         // Callbacks may start calls while the client is being destroyed.
         if (!async) return done(make_status(absl::StatusCode::kCancelled, "context canceled"), "");
         AsyncClient::Request request{
             .path = path, .retry = retry, .message = std::move(message), .connect_timeout = connect_timeout};
-        if (leasing)
+        if (!scans_database(path, request.message)) request.default_timeout = default_timeout;
+        if (leasing) {
+          if (!options.timeout) options.timeout = request.default_timeout;  // for all of its calls together
           leasing->unary(std::move(request), options, std::move(done));
-        else
+        } else {
           async->unary(std::move(request), options, std::move(done));
+        }
       });
 }
 
@@ -274,29 +318,64 @@ void Client::start(const char* path, Retry retry, const google::protobuf::Messag
 
 absl::StatusOr<pb::PutResponse> Client::put(const std::string& key, const std::string& value,
                                             const CallOptions& options) {
-  pb::PutRequest request;
-  request.set_key(key);
-  request.set_value(value);
-  return call(request, options);
+  return call(put_request(key, value), options);
 }
 
 absl::StatusOr<pb::RangeResponse> Client::get(const std::string& key, const CallOptions& options) {
-  pb::RangeRequest request;
-  request.set_key(key);
-  return call(request, options);
+  return call(get_request(key), options);
 }
 
 absl::StatusOr<pb::RangeResponse> Client::get_prefix(const std::string& prefix, const CallOptions& options) {
-  pb::RangeRequest request;
-  request.set_key(prefix.empty() ? std::string(1, '\0') : prefix);
-  request.set_range_end(prefix_end(prefix));
-  return call(request, options);
+  return call(get_prefix_request(prefix), options);
+}
+
+absl::StatusOr<pb::RangeResponse> Client::get_range(const std::string& first, const std::string& end,
+                                                    const CallOptions& options) {
+  return call(get_range_request(first, end), options);
 }
 
 absl::StatusOr<pb::DeleteRangeResponse> Client::erase(const std::string& key, const CallOptions& options) {
-  pb::DeleteRangeRequest request;
-  request.set_key(key);
-  return call(request, options);
+  return call(erase_request(key), options);
+}
+
+absl::StatusOr<pb::DeleteRangeResponse> Client::erase_prefix(const std::string& prefix, const CallOptions& options) {
+  return erase_prefix(prefix, EraseParameters(), options);
+}
+
+absl::Status Client::empty_prefix_error() {
+  return invalid_argument(
+      "etcdclient: an empty prefix would delete all keys; if you mean that, use call(erase_prefix_request(\"\"))");
+}
+
+absl::StatusOr<pb::TxnResponse> Client::commit(const Txn& txn, const CallOptions& options) {
+  return call(txn.request(), options);
+}
+
+absl::Status Client::compact(int64_t revision, const CallOptions& options) {
+  pb::CompactionRequest request;
+  request.set_revision(revision);
+  return call(request, options).status();
+}
+
+absl::StatusOr<int64_t> Client::grant(BoundedDuration ttl, const CallOptions& options) {
+  pb::LeaseGrantRequest request;
+  request.set_ttl(std::chrono::ceil<std::chrono::seconds>(ttl).count());
+  ASSIGN_OR_RETURN(const auto granted, call(request, options));
+  return granted.id();
+}
+
+absl::Status Client::revoke(int64_t lease, const CallOptions& options) {
+  pb::LeaseRevokeRequest request;
+  request.set_id(lease);
+  return call(request, options).status();
+}
+
+absl::StatusOr<std::chrono::seconds> Client::time_to_live(int64_t lease, const CallOptions& options) {
+  pb::LeaseTimeToLiveRequest request;
+  request.set_id(lease);
+  ASSIGN_OR_RETURN(const auto response, call(request, options));
+  if (response.ttl() < 0) return error(EtcdError::lease_not_found);
+  return std::chrono::seconds(response.ttl());
 }
 
 absl::StatusOr<pb::LeaseKeepAliveResponse> Client::keep_alive_once(int64_t lease, const CallOptions& options) {
@@ -357,13 +436,7 @@ Stream<pb::WatchResponse> Client::watch(const pb::WatchCreateRequest& request, c
     reader->watcher = &core_->watcher(options);
     reader->number = reader->watcher->add(std::move(prefixed), reader);
   });
-  if (!options.timeout && core_->connect_timeout.count() <= 0) created.wait();
-  absl::Status failure;
-  const env::Duration timeout = std::min(options.timeout.value_or(core_->connect_timeout), kTimeoutMax);
-  while (failure.ok() && created.wait_for(timeout) != std::future_status::ready) {
-    core_->run([&] { failure = core_->async->connection_failure(options.endpoint); });
-    if (options.timeout) failure = with_connection_error(error(EtcdError::deadline_exceeded), failure);
-  }
+  const absl::Status failure = wait_for_creation(*core_, created, options);
   if (!failure.ok()) {
     queue->end(failure);
     queue->cancel();
@@ -372,9 +445,11 @@ Stream<pb::WatchResponse> Client::watch(const pb::WatchCreateRequest& request, c
 }
 
 Stream<pb::WatchResponse> Client::watch(const std::string& key, const CallOptions& options) {
-  pb::WatchCreateRequest request;
-  request.set_key(key);
-  return watch(request, options);
+  return watch(watch_request(key), options);
+}
+
+Stream<pb::WatchResponse> Client::watch_prefix(const std::string& prefix, const CallOptions& options) {
+  return watch(watch_prefix_request(prefix), options);
 }
 
 absl::Status Client::request_progress() {

@@ -91,6 +91,7 @@ struct Client::Core {
 
   const std::string key_prefix;
   const env::Duration first_renewal_timeout, connect_timeout;
+  const std::optional<BoundedDuration> default_timeout;
   const std::unique_ptr<Transport> transport;
   const std::shared_ptr<ClientTasks> tasks;  // shared with the streams
   // Used on the executor only.

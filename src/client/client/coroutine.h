@@ -4,7 +4,7 @@
 //     const auto found = co_await async(client, request);    // absl::StatusOr<pb::RangeResponse>
 //     co_return found.ok() ? found->count() : -1;
 //   };
-//   std::cout << count(client, op::get_prefix("jobs/").request_range()).wait();
+//   std::cout << count(client, get_prefix_request("jobs/")).wait();
 //
 // async() and next() can be awaited in any coroutine type. They return a CallAwaiter for a unary call and a
 // MessageAwaiter for a stream's next message. Coroutine is a coroutine type whose result a thread or another coroutine
@@ -61,10 +61,12 @@ template <class Request>
 CallAwaiter<Request> async(Client& client, const Request& request) {
   return CallAwaiter<Request>(client, request, {});
 }
-// The options must be a variable. g++ 12 generates code that frees invalid memory for a temporary aggregate in a
-// co_await expression, even for a default argument.
+#if !defined(__clang__) && __GNUC__ < 13
+// With g++ 12, the options must be a variable. It generates code that frees invalid memory for a temporary aggregate in
+// a co_await expression, even for a default argument.
 template <class Request>
 void async(Client& client, const Request& request, CallOptions&& options) = delete;
+#endif
 
 // Awaits the next message of a stream. Gives false when the stream has ended. Both must outlive it.
 template <class Response>

@@ -1,5 +1,5 @@
-// Key namespacing: prepends a prefix to the keys in a client's requests, and removes it from the responses (CNC-07;
-// etcd client/v3/namespace). Also computes the range end of a prefix, and checks whether a range covers a key.
+// Key namespacing: prepends a prefix to the keys in a client's requests, and removes it from the responses, like
+// etcd's client/v3/namespace. Also computes the range end of a prefix, and checks whether a range covers a key.
 #pragma once
 
 #include <string>
@@ -9,7 +9,7 @@
 
 namespace holdfast::client {
 
-// Returns the range end of all keys with this prefix (CLI-11).
+// Returns the range end of all keys with this prefix.
 std::string prefix_end(std::string prefix);
 // Whether a request for `first` and `range_end` covers the key.
 bool in_range(const std::string& key, const std::string& first, const std::string& range_end);

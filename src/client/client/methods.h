@@ -1,5 +1,5 @@
-// Maps each request message of etcd's API to its gRPC method, its response and its retry rule (CLI-04; etcd
-// client/v3/retry.go).
+// Maps each request message of etcd's API to its gRPC method, its response and its retry rule, as in etcd's
+// client/v3/retry.go.
 #pragma once
 
 #include <cstdint>

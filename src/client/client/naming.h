@@ -1,4 +1,4 @@
-// Naming provides service registration and discovery, in the format of clientv3's naming package (CNC-11). Go programs
+// Naming provides service registration and discovery, in the format of clientv3's naming package. Go programs
 // can dial a service as "etcd:///TARGET".
 //
 //   Naming billing(client, "services/billing");

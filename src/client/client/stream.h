@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "absl/status/status.h"
+#include "client/duration.h"
 #include "google/protobuf/message_lite.h"
 
 namespace holdfast::client {
@@ -45,7 +46,7 @@ class [[nodiscard]] Stream {
   }
 
   // Waits for the next message. Returns false when the stream has ended, or if none comes within the timeout.
-  [[nodiscard]] bool next(Response& response, std::optional<std::chrono::nanoseconds> timeout = {}) {
+  [[nodiscard]] bool next(Response& response, std::optional<BoundedDuration> timeout = {}) {
     return source_->next(response, timeout);
   }
   // Whether the last next() has timed out. The stream continues then, and loses nothing.

@@ -1,6 +1,7 @@
 #include "client/txn.h"
 
 #include "client/key_prefix.h"
+#include "client/requests.h"
 
 namespace holdfast::client {
 
@@ -48,24 +49,12 @@ namespace op {
 
 pb::RequestOp put(const std::string& key, const std::string& value, int64_t lease) {
   pb::RequestOp operation;
-  operation.mutable_request_put()->set_key(key);
-  operation.mutable_request_put()->set_value(value);
-  operation.mutable_request_put()->set_lease(lease);
+  *operation.mutable_request_put() = put_request(key, value, {.lease = lease});
   return operation;
 }
 
-pb::RequestOp get(const std::string& key) {
-  pb::RequestOp operation;
-  operation.mutable_request_range()->set_key(key);
-  return operation;
-}
-
-pb::RequestOp get_prefix(const std::string& prefix) {
-  pb::RequestOp operation;
-  operation.mutable_request_range()->set_key(prefix.empty() ? std::string(1, '\0') : prefix);
-  operation.mutable_request_range()->set_range_end(prefix_end(prefix));
-  return operation;
-}
+pb::RequestOp get(const std::string& key) { return get(get_request(key)); }
+pb::RequestOp get_prefix(const std::string& prefix) { return get(get_prefix_request(prefix)); }
 
 pb::RequestOp get(pb::RangeRequest request) {
   pb::RequestOp operation;
@@ -75,14 +64,13 @@ pb::RequestOp get(pb::RangeRequest request) {
 
 pb::RequestOp erase(const std::string& key) {
   pb::RequestOp operation;
-  operation.mutable_request_delete_range()->set_key(key);
+  *operation.mutable_request_delete_range() = erase_request(key);
   return operation;
 }
 
 pb::RequestOp erase_prefix(const std::string& prefix) {
   pb::RequestOp operation;
-  operation.mutable_request_delete_range()->set_key(prefix.empty() ? std::string(1, '\0') : prefix);
-  operation.mutable_request_delete_range()->set_range_end(prefix_end(prefix));
+  *operation.mutable_request_delete_range() = erase_prefix_request(prefix);
   return operation;
 }
 
@@ -95,11 +83,7 @@ pb::RequestOp txn(const Txn& txn) {
 }  // namespace op
 
 pb::WatchCreateRequest watch_prefix(const std::string& prefix, int64_t start_revision) {
-  pb::WatchCreateRequest request;
-  request.set_key(prefix.empty() ? std::string(1, '\0') : prefix);
-  request.set_range_end(prefix_end(prefix));
-  request.set_start_revision(start_revision);
-  return request;
+  return watch_prefix_request(prefix, {.start_revision = start_revision});
 }
 
 pb::RangeRequest uncached_get(const std::string& key) {

@@ -1,8 +1,8 @@
-// Builds transactions (CLI-13):
+// Builds transactions:
 //
 //   Txn txn;
 //   txn.when(version_of("k") == 0).then(op::put("k", "v")).otherwise(op::get("k"));
-//   const auto response = client.call(txn.request());
+//   const auto response = client.commit(txn);
 //
 // This puts "k" if it doesn't exist, and reads it otherwise. Property is the part of a key that a condition compares.
 //

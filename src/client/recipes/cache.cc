@@ -167,7 +167,7 @@ class Cache::State : public std::enable_shared_from_this<State> {
 
   void wait_for(int64_t revision, std::optional<env::Duration> timeout, client::Steps::Done done) {
     waiters_.push_back({revision, std::nullopt, std::move(done)});
-    if (timeout) waiters_.back().deadline = core_.transport->executor().now() + std::min(*timeout, client::kTimeoutMax);
+    if (timeout) waiters_.back().deadline = core_.transport->executor().now() + *timeout;
     poll();
   }
 
@@ -338,8 +338,7 @@ absl::StatusOr<pb::RangeResponse> Cache::get(const pb::RangeRequest& request, co
   if (!current.ok()) return current;
   const int64_t revision = current->header().revision();
   if (keys.revision() >= revision) return keys.read(request);
-  const env::Duration timeout =
-      std::min(state_->options().wait_timeout, options.timeout.value_or(env::Duration::max()));
+  const env::Duration timeout = std::min(state_->options().wait_timeout, options.timeout.value_or(client::kTimeoutMax));
   const absl::Status reached =
       client_.core().await([&](client::Steps::Done done) { state_->wait_for(revision, timeout, std::move(done)); });
   if (!reached.ok()) return reached;

@@ -1,9 +1,9 @@
 // Keeps all keys with a prefix in memory, and serves reads and watches of them with one watch on the server, like
-// etcd's cache package (CCH-01..06).
+// etcd's cache package.
 //
 //   auto cache = Cache::open(client, "pods/");
 //   if (!cache.ok()) return cache.status();
-//   const auto pods = cache->get(op::get_prefix("pods/web/").request_range());
+//   const auto pods = cache->get(get_prefix_request("pods/web/"));
 //
 // Thread-safe. The client must be connected to members, not to a gRPC proxy.
 #pragma once
@@ -22,7 +22,7 @@ namespace pb = etcdserverpb;
 
 struct CacheOptions {
   size_t history_revisions = 2048;  // changes that are kept for reads of old revisions, and for slow watches
-  std::chrono::nanoseconds wait_timeout = std::chrono::seconds(3);  // for a read, until the cache has caught up
+  client::BoundedDuration wait_timeout = std::chrono::seconds(3);  // for a read, until the cache has caught up
 };
 
 class Cache {

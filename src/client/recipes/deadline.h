@@ -13,9 +13,7 @@ class Deadline {
  public:
   // `client` must outlive the deadline.
   Deadline(const client::Client& client, const client::CallOptions& options)
-      : client_(client),
-        options_(options),
-        end_(client.now() + std::min(options.timeout.value_or(std::chrono::nanoseconds()), client::kTimeoutMax)) {}
+      : client_(client), options_(options), end_(client.now() + options.timeout.value_or(client::BoundedDuration())) {}
 
   // The operation's options with the time that is left.
   client::CallOptions left() const {

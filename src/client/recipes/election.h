@@ -1,4 +1,4 @@
-// Elects a leader among processes, with the keys that etcd's clients use (CNC-04). Candidates use Election;
+// Elects a leader among processes, with the keys that etcd's clients use. Candidates use Election;
 // LeaderObserver reports the current leader and later changes.
 //
 //   Election election(session, "scheduler");

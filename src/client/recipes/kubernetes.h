@@ -1,5 +1,5 @@
 // Implements the storage operations that Kubernetes uses: single-key reads, paginated lists, and compare-and-swap
-// writes (CLI-20).
+// writes.
 #pragma once
 
 #include <cstdint>

@@ -52,9 +52,7 @@ absl::Status Session::wait_for_loss() {
 absl::Status Session::close(const client::CallOptions& options) {
   if (!renewals_) return check();
   renewals_->cancel();
-  pb::LeaseRevokeRequest request;
-  request.set_id(lease_);
-  return client_->call(request, options).status();
+  return client_->revoke(lease_, options);
 }
 
 // ---- Candidacy
@@ -81,6 +79,11 @@ void Candidacy::give_up_claim() {
 void Candidacy::forget() {
   revision_ = 0;
   give_up_claim();
+}
+
+void Candidacy::abandon() {
+  set_in_doubt(true);
+  forget();
 }
 
 bool Candidacy::is_in_doubt() const {
@@ -137,7 +140,9 @@ absl::Status Candidacy::compete(Goal goal, const std::string& value, const clien
     return failed_precondition(goal == Goal::lead
                                    ? "election: another election of this session leads, or campaigns"
                                    : "mutex: another mutex of this session has the lock, or waits for it");
-  const Deadline deadline(session_.client(), options);
+  client::CallOptions limited = options;
+  if (goal == Goal::try_lock && !limited.timeout) limited.timeout = session_.client().core().default_timeout;
+  const Deadline deadline(session_.client(), limited);
   absl::Status status = session_.check();
   if (status.ok() && is_in_doubt()) status = delete_key(deadline.left());
   if (status.ok()) status = run_candidate(goal, value, deadline.left());
@@ -153,7 +158,61 @@ absl::StatusOr<bool> Candidacy::withdraw(const client::CallOptions& options) {
   return has_key;
 }
 
+// ---- HeldLock
+
+client::CallOptions HeldLock::within(client::BoundedDuration timeout) { return {.timeout = timeout}; }
+
+HeldLock& HeldLock::operator=(HeldLock&& other) noexcept {
+  HeldLock former(std::move(other));
+  std::swap(client_, former.client_);
+  std::swap(deletion_, former.deletion_);
+  std::swap(release_, former.release_);
+  return *this;
+}
+
+HeldLock::~HeldLock() {
+  if (!release_) return;
+  const client::CallOptions options = within(client::kWithdrawTimeout);
+  finish(client_->core().transport->executor().running_here() ? nullptr : &options).IgnoreError();
+}
+
+absl::Status HeldLock::release(const client::CallOptions& options) {
+  return release_ ? finish(&options) : absl::OkStatus();
+}
+
+absl::Status HeldLock::finish(const client::CallOptions* options) {
+  absl::Status status = std::exchange(release_, nullptr)(options);
+  if (status.ok()) return status;
+  // Nobody is left to try again, and the key would block others for as long as its session lives.
+  client::Client::Core& core = client_->core();
+  if (auto message = core.encode(deletion_); message.ok())
+    core.start(client::path_of<pb::TxnRequest>, client::Retry::always, *std::move(message), within(client::kTimeoutMax),
+               [](const absl::Status&, std::string_view) {});
+  return status;
+}
+
 // ---- Mutex
+
+absl::StatusOr<HeldLock> Mutex::hold(const client::CallOptions& options) {
+  return guard(Candidacy::Goal::lock, options);
+}
+
+absl::StatusOr<HeldLock> Mutex::try_hold(const client::CallOptions& options) {
+  return guard(Candidacy::Goal::try_lock, options);
+}
+
+absl::StatusOr<HeldLock> Mutex::guard(Candidacy::Goal goal, const client::CallOptions& options) {
+  // The inner of two scopes would release the lock of the outer one.
+  if (revision() != 0) return failed_precondition("mutex: this mutex already has the lock");
+  RETURN_IF_ERROR(candidacy_.compete(goal, "", options));
+  return HeldLock(candidacy_.session().client(), client::resignation(key(), revision()),
+                  [this, acquired_at = revision()](const client::CallOptions* release_options) {
+                    if (revision() != acquired_at) return absl::OkStatus();
+                    if (release_options != nullptr) return release(*release_options);
+                    candidacy_.abandon();
+                    return absl::CancelledError();
+                  });
+}
 
 absl::Status Mutex::acquire(const client::CallOptions& options) {
   return candidacy_.compete(Candidacy::Goal::lock, "", options);

@@ -1,16 +1,19 @@
-// Session and Mutex provide distributed locks, with the keys that etcd's clients use (CNC-01..03). Programs with other
+// Session and Mutex provide distributed locks, with the keys that etcd's clients use. Programs with other
 // etcd clients can take part. A Session keeps a lease alive, and a Mutex is a lock that a session holds.
 //
 //   auto session = Session::open(client);
 //   if (!session.ok()) return session.status();
 //   Mutex mutex(*session, "jobs/cleanup");
-//   return mutex.acquire();                         // held until release(), or until the session is lost
+//   const auto held = mutex.hold(std::chrono::seconds(5));  // until the end of the scope, or of the session
+//   if (!held.ok()) return held.status();
 //
 // The methods aren't called lock() and unlock(), because std::lock_guard would accept those and ignore their errors.
 // The timeout of an operation's options is for the whole operation.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -85,6 +88,8 @@ class Candidacy {
   // Resets revision() to 0 and lets other objects use the key, without contacting the server. Must be called when the
   // key turns out to be deleted.
   void forget();
+  // Like forget(), for a key that may still exist.
+  void abandon();
 
   Session& session() const { return session_; }
   const std::string& name() const { return name_; }
@@ -109,6 +114,38 @@ class Candidacy {
   std::shared_ptr<client::Claims> claims_;  // shared with the client, which may end first; null: no claim on key_
 };
 
+// Releases a Mutex or a SharedMutex at the end of its scope. The mutex must outlive it.
+class [[nodiscard]] HeldLock {
+ public:
+  HeldLock(HeldLock&& other) noexcept
+      : client_(other.client_),
+        deletion_(std::move(other.deletion_)),
+        release_(std::exchange(other.release_, nullptr)) {}
+  // Releases the lock that this object had.
+  HeldLock& operator=(HeldLock&& other) noexcept;
+  // Waits for the release for up to 10 s. In a coroutine or callback on the client's thread, it doesn't wait.
+  ~HeldLock();
+
+  // Releases the lock early; does nothing if it has been released. After an error, here or in the destructor, the
+  // caller no longer holds the lock, and the client retries the release in the background.
+  [[nodiscard]] absl::Status release(const client::CallOptions& options = {});
+
+ private:
+  friend class Mutex;
+  friend class SharedMutex;
+  // Makes the mutex give up the lock, and returns OK if its key is gone. Without options, it contacts no server.
+  using Release = std::function<absl::Status(const client::CallOptions*)>;
+  // `deletion` deletes the key of this acquisition, and never that of a later one.
+  HeldLock(client::Client& client, pb::TxnRequest deletion, Release release)
+      : client_(&client), deletion_(std::move(deletion)), release_(std::move(release)) {}
+  static client::CallOptions within(client::BoundedDuration timeout);
+  [[nodiscard]] absl::Status finish(const client::CallOptions* options);
+
+  client::Client* client_;
+  pb::TxnRequest deletion_;
+  Release release_;  // null: released
+};
+
 // A lock that a session holds. Only one thread at a time may use it.
 class Mutex {
  public:
@@ -118,6 +155,15 @@ class Mutex {
   // As with etcd, the lock "a" also waits for "a/b", so no name should be a path prefix of another. The destructor
   // doesn't release the lock; another mutex of the session can acquire() it at once, and then release it.
   Mutex(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
+
+  // Like acquire() and try_acquire(), but the lock is released at the end of the result's scope. They return
+  // FAILED_PRECONDITION if this mutex already has the lock. The timeout limits the wait, not how long the lock is held.
+  [[nodiscard]] absl::StatusOr<HeldLock> hold(const client::CallOptions& options = {});
+  template <class Count, class Period>
+  [[nodiscard]] absl::StatusOr<HeldLock> hold(std::chrono::duration<Count, Period> timeout) {
+    return hold(HeldLock::within(timeout));
+  }
+  [[nodiscard]] absl::StatusOr<HeldLock> try_hold(const client::CallOptions& options = {});
 
   // Waits until this session has the lock. If that fails, the session doesn't have it, and stops waiting for it. When
   // the servers can't be reached, its key may remain, or appear later, and block others. release() deletes the key if
@@ -137,6 +183,8 @@ class Mutex {
   [[nodiscard]] pb::Compare is_owner() const;
 
  private:
+  [[nodiscard]] absl::StatusOr<HeldLock> guard(Candidacy::Goal goal, const client::CallOptions& options);
+
   Candidacy candidacy_;
 };
 

@@ -1,4 +1,4 @@
-// Copies a key space: first all keys at one revision, then every later change (CNC-09).
+// Copies a key space: first all keys at one revision, then every later change.
 //
 //   Mirror mirror(client, "config/");
 //   auto page = mirror.next_page();

@@ -99,9 +99,13 @@ absl::Status Barrier::hold(const client::CallOptions& options) {
 absl::Status Barrier::wait(const client::CallOptions& options) {
   const Deadline deadline(client_, options);
   const pb::RangeRequest request = client::uncached_get(key_);
+  int64_t held_at = 0;  // the create revision of the key
   while (true) {
     const auto found = client_.call(request, deadline.left());
     if (!found.ok() || found->kvs().empty()) return found.status();
+    if (held_at == 0) held_at = found->kvs(0).create_revision();
+    // A compaction has hidden a release, after which the barrier was held again.
+    if (found->kvs(0).create_revision() != held_at) return absl::OkStatus();
     absl::Status status = run_steps(client_, deadline.left(), [&](auto& steps, auto& watcher, auto done) {
       steps.wait_for_delete(watcher, client_.core().key_prefix + key_, found->header().revision(), std::move(done));
     });
@@ -174,6 +178,17 @@ absl::Status SharedMutex::wait_for_turn(const char* own, const char* conflicting
   }
   if (!status.ok()) release(for_deletion(options)).IgnoreError();
   return status;
+}
+
+absl::StatusOr<HeldLock> SharedMutex::guard(const absl::Status& acquired) {
+  RETURN_IF_ERROR(acquired);
+  return HeldLock(session_.client(), client::Txn().then(client::op::erase(key_)).request(),
+                  [this, key = key_](const client::CallOptions* options) {
+                    if (key_ != key) return absl::OkStatus();
+                    absl::Status status = options != nullptr ? release(*options) : absl::CancelledError();
+                    key_.clear();
+                    return status;
+                  });
 }
 
 absl::Status SharedMutex::release(const client::CallOptions& options) {

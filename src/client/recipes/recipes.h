@@ -1,4 +1,4 @@
-// Coordinates processes with barriers, queues and read-write locks, with the keys that etcd's Go client uses (CNC-06).
+// Coordinates processes with barriers, queues and read-write locks, with the keys that etcd's Go client uses.
 //
 // The client or session must outlive these objects. A timeout is for the whole operation. Barriers and queues are
 // thread-safe; a SharedMutex is one participant. As with Mutex, no name should be a path prefix of another: the queue
@@ -8,6 +8,7 @@
 // reached, the key of a SharedMutex may remain, or appear later, and blocks others until its session ends.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <string>
 #include <utility>
@@ -27,6 +28,7 @@ class Barrier {
   [[nodiscard]] absl::Status release(const client::CallOptions& options = {}) {
     return client_.erase(key_, options).status();
   }
+  // Returns when the barrier isn't held, or has been released since the call began, even if it is held again by then.
   [[nodiscard]] absl::Status wait(const client::CallOptions& options = {});
 
  private:
@@ -70,11 +72,27 @@ class SharedMutex {
   [[nodiscard]] absl::Status acquire_shared(const client::CallOptions& options = {}) {
     return wait_for_turn("/read", "/write", options);
   }
+  // Like acquire() and acquire_shared(), but the lock is released at the end of the result's scope.
+  [[nodiscard]] absl::StatusOr<HeldLock> hold(const client::CallOptions& options = {}) {
+    return guard(acquire(options));
+  }
+  [[nodiscard]] absl::StatusOr<HeldLock> hold_shared(const client::CallOptions& options = {}) {
+    return guard(acquire_shared(options));
+  }
+  template <class Count, class Period>
+  [[nodiscard]] absl::StatusOr<HeldLock> hold(std::chrono::duration<Count, Period> timeout) {
+    return hold(HeldLock::within(timeout));
+  }
+  template <class Count, class Period>
+  [[nodiscard]] absl::StatusOr<HeldLock> hold_shared(std::chrono::duration<Count, Period> timeout) {
+    return hold_shared(HeldLock::within(timeout));
+  }
   // Releases an exclusive or a shared lock. Also call it after a failed attempt to acquire the lock that couldn't
   // delete its key.
   [[nodiscard]] absl::Status release(const client::CallOptions& options = {});
 
  private:
+  [[nodiscard]] absl::StatusOr<HeldLock> guard(const absl::Status& acquired);
   [[nodiscard]] absl::Status wait_for_turn(const char* own, const char* conflicting,
                                            const client::CallOptions& options);
 

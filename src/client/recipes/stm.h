@@ -1,5 +1,5 @@
 // run_stm() retries a function until all its reads and writes can be committed atomically. That is known as software
-// transactional memory (CNC-05).
+// transactional memory.
 //
 //   const auto committed = run_stm(client, [](Stm& stm) {
 //     const auto balance = stm.get("alice");

@@ -22,7 +22,8 @@ install(FILES holdfast-client-config.cmake DESTINATION ${library_folder}/cmake/h
 
 # All headers are in one directory, so they include each other without the name of their library.
 set(headers ${CMAKE_CURRENT_BINARY_DIR}/include)
-foreach(path client/client client/coroutine client/key_prefix client/methods client/naming client/options client/stream
+foreach(path client/client client/coroutine client/duration client/requests
+             client/key_prefix client/methods client/naming client/options client/stream
              client/txn recipes/cache recipes/deadline recipes/election recipes/kubernetes recipes/lock recipes/mirror
              recipes/recipes recipes/stm)
   get_filename_component(name ${path} NAME)

@@ -1,5 +1,4 @@
 // Makes clients that have an I/O thread of their own.
-#include <algorithm>
 #include <memory>
 #include <utility>
 
@@ -28,19 +27,11 @@ class ThreadedTransport final : public Transport {
   NetworkTransport network_;
 };
 
-// nanoseconds::max() is a usual way to say "never".
-Options with_bounded_times(Options options) {
-  for (auto* time : {&options.dial_timeout, &options.connect_timeout, &options.keep_alive_time,
-                     &options.keep_alive_timeout, &options.health_check_interval, &options.auto_sync_interval})
-    *time = std::min(*time, kTimeoutMax);
-  return options;
-}
-
 }  // namespace
 
 Client::Client(Options options) {
-  options = with_bounded_times(std::move(options));
-  core_ = std::make_unique<Core>(std::make_unique<ThreadedTransport>(options), options);
+  auto transport = std::make_unique<ThreadedTransport>(options);
+  core_ = std::make_unique<Core>(std::move(transport), std::move(options));
 }
 
 }  // namespace holdfast::client

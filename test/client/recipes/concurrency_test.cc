@@ -12,15 +12,13 @@
 #include "base/errors.h"
 #include "client/coroutine.h"
 #include "client/txn.h"
-#include "net/io_thread.h"
-#include "os/system.h"
 #include "recipes/cache.h"
 #include "recipes/election.h"
 #include "recipes/kubernetes.h"
 #include "recipes/lock.h"
 #include "recipes/recipes.h"
 #include "recipes/stm.h"
-#include "test/client/client/fake_transport.h"
+#include "test/transport/client_grpc/scripted_transport.h"
 #include "test/transport/client_grpc/server_process.h"
 
 namespace holdfast::client {
@@ -230,6 +228,78 @@ TEST_P(Concurrency, ASessionHasALease) {
   EXPECT_EQ(client->get_prefix("", kLongTimeout)->count(), 0);
 }
 
+TEST_P(Concurrency, AHeldLockEndsWithItsScope) {
+  recipes::Session first = session(), second = session();
+  recipes::Mutex mutex(first, "m"), rival(second, "m"), other(first, "other");
+  {
+    auto held = mutex.hold(seconds(30));
+    ASSERT_TRUE(held.ok()) << held.status();
+    const recipes::HeldLock moved = *std::move(held);
+    EXPECT_TRUE(absl::IsFailedPrecondition(mutex.hold({}).status()));
+    EXPECT_TRUE(absl::IsFailedPrecondition(rival.try_hold().status()));
+    EXPECT_TRUE(client->commit(Txn().when(mutex.is_owner()))->succeeded());
+  }
+  EXPECT_EQ(client->get_prefix("m/")->count(), 0);
+
+  // It releases only the acquisition that it was made for.
+  auto early = mutex.hold();
+  ASSERT_EQ(mutex.release(), absl::OkStatus());
+  auto late = mutex.hold();
+  EXPECT_EQ(early->release(), absl::OkStatus());
+  EXPECT_TRUE(absl::IsDeadlineExceeded(rival.hold(milliseconds(50)).status()));
+  late = other.hold();
+  EXPECT_EQ(rival.hold(seconds(30)).status(), absl::OkStatus());
+
+  recipes::SharedMutex reader(first, "s"), second_reader(second, "s"), writer(second, "s");
+  {
+    const auto one = reader.hold_shared(seconds(30)), two = second_reader.hold_shared();
+    ASSERT_TRUE(one.ok() && two.ok());
+    EXPECT_EQ(client->get_prefix("s/")->count(), 2);
+  }
+  EXPECT_EQ(writer.hold(seconds(30)).status(), absl::OkStatus());
+  EXPECT_EQ(client->get_prefix("s/")->count(), 0);
+}
+
+// The session lives on, so nothing else would delete the keys.
+TEST_P(Concurrency, AHeldLockIsReleasedAfterAnOutage) {
+  auto first = recipes::Session::open(*client), second = recipes::Session::open(*client);
+  ASSERT_TRUE(first.ok() && second.ok());
+  recipes::Mutex mutex(*first, "m");
+  recipes::SharedMutex shared(*first, "s");
+  auto held = mutex.hold(), held_shared = shared.hold();
+  ASSERT_TRUE(held.ok() && held_shared.ok());
+  server->stop(SIGKILL);
+  EXPECT_FALSE(held->release({.timeout = milliseconds(50)}).ok());
+  EXPECT_FALSE(held_shared->release({.timeout = milliseconds(50)}).ok());
+  server->start();
+  EXPECT_EQ(recipes::Mutex(*second, "m").acquire(kLongTimeout), absl::OkStatus());
+  EXPECT_EQ(shared.hold(kLongTimeout).status(), absl::OkStatus());
+  EXPECT_EQ(first->check(), absl::OkStatus());
+}
+
+TEST_P(Concurrency, AHeldLockMayEndOnTheClientsThread) {
+  recipes::Session first = session(), second = session();
+  recipes::Mutex mutex(first, "m");
+  std::optional held(mutex.hold());
+  ASSERT_TRUE(held->ok());
+  client->start(get_request("k"), {}, [&](const auto&) { held.reset(); });
+  EXPECT_EQ(recipes::Mutex(second, "m").hold(kLongTimeout).status(), absl::OkStatus());
+  EXPECT_EQ(mutex.hold(kLongTimeout).status(), absl::OkStatus());
+}
+
+// Every request of `hasty` times out, unless it has a timeout of its own.
+TEST_P(Concurrency, TheDefaultTimeoutSparesWaits) {
+  Client hasty = connect({.key_prefix = "app/", .request_timeout = std::chrono::nanoseconds(1)});
+  auto own = recipes::Session::open(hasty, {}, kLongTimeout);
+  ASSERT_TRUE(own.ok()) << own.status();
+  auto watch = hasty.watch_prefix("m/", kLongTimeout);
+  EXPECT_EQ(recipes::Mutex(*own, "m").acquire(), absl::OkStatus());
+  EXPECT_EQ(recipes::Election(*own, "e").campaign("me"), absl::OkStatus());
+  pb::WatchResponse response;
+  EXPECT_TRUE(watch.next(response)) << watch.status();
+  EXPECT_TRUE(absl::IsDeadlineExceeded(recipes::Mutex(*own, "n").try_acquire()));
+}
+
 // CNC-06
 TEST_P(Concurrency, Barriers) {
   recipes::Barrier barrier(*client, "gate");
@@ -346,36 +416,8 @@ TEST_P(Concurrency, StmCommitsNothingAfterAFailedRead) {
   EXPECT_EQ(client->get("a", kLongTimeout)->count(), 0);
 }
 
-// Responds to each call with an empty message.
-class EmptyResponses final : public Transport {
- public:
-  EmptyResponses() { pool_.start(); }
-  env::Executor& executor() override { return pool_.at(0); }
-  absl::StatusOr<std::unique_ptr<Channel>> open(const std::string&) override {
-    return std::make_unique<Responding>(executor());
-  }
-
- private:
-  struct Responding final : Channel {
-    explicit Responding(env::Executor& thread) : executor(thread) {}
-    void connect(UniqueFunction<void(const absl::Status&)> done) override {
-      executor.post([done = std::move(done)]() mutable { done(absl::OkStatus()); });
-    }
-    bool connected() const override { return true; }
-    std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) override {
-      const auto call = std::make_shared<FakeCall>(executor, std::move(head), std::move(events));
-      call->respond(pb::TxnResponse());
-      call->end(absl::OkStatus());
-      return call;
-    }
-    env::Executor& executor;
-  };
-  os::SystemClock clock_;
-  net::IoPool pool_{clock_, 1, "test"};
-};
-
 TEST(Recipes, AnIncompleteResponseIsAnError) {
-  Client client(std::make_unique<EmptyResponses>(), {});
+  Client client(std::make_unique<ScriptedTransport>([](FakeCall& call) { finish_with(call, pb::TxnResponse()); }), {});
   EXPECT_TRUE(absl::IsInternal(recipes::Kubernetes(client).put("k", "v", 1).status()));
   EXPECT_TRUE(absl::IsInternal(recipes::run_stm(client, [](auto& stm) { return stm.get("k").status(); }).status()));
 }

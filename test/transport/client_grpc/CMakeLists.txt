@@ -1,5 +1,5 @@
 # The tests of client/recipes share this program, because they use the same fixture of real servers.
-holdfast_test(client_grpc_test SOURCES caching_test.cc client_test.cc endpoint_test.cc
+holdfast_test(client_grpc_test SOURCES caching_test.cc client_test.cc default_timeout_test.cc endpoint_test.cc wrong_results_test.cc
                                        ../../client/recipes/concurrency_test.cc
               DEPENDS client_grpc recipes NEEDS holdfast PARTS core
               ENVIRONMENT HOLDFAST_ETCD=${reference_etcd})

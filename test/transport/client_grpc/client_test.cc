@@ -46,6 +46,68 @@ TEST_P(WithServer, PutGetErase) {
   EXPECT_EQ(client.endpoints(), std::vector{server->url()});
 }
 
+// Returns the keys of the response, each followed by a space.
+std::string keys_in(const absl::StatusOr<pb::RangeResponse>& response) {
+  if (!response.ok()) return response.status().ToString();
+  std::string keys;
+  for (const mvccpb::KeyValue& kv : response->kvs()) keys += kv.key() + " ";
+  return keys;
+}
+
+TEST_P(WithServer, ReadsHaveOptions) {
+  Client client = connect({.key_prefix = "app/"});
+  for (const char* key : {"a", "b/3", "b/1", "b/2", "c"}) ASSERT_TRUE(client.put(key, "old").ok());
+  const auto replaced = client.put("a", "new", {.prev_kv = true}, kLongTimeout);
+  ASSERT_TRUE(replaced.ok()) << replaced.status();
+  EXPECT_EQ(replaced->prev_kv().value(), "old");
+  EXPECT_EQ(client.get("a", {.revision = replaced->prev_kv().mod_revision()})->kvs(0).value(), "old");
+  EXPECT_EQ(client.get("a", {.keys_only = true, .serializable = true})->kvs(0).value(), "");
+  EXPECT_EQ(keys_in(client.get_prefix("b/", {.count_only = true})), "");
+  EXPECT_EQ(keys_in(client.get_prefix("b/", {.limit = 2})), "b/1 b/2 ");
+  EXPECT_EQ(keys_in(client.get_prefix("b/", {.limit = 1, .sort_by = pb::RangeRequest::CREATE})), "b/3 ");
+  EXPECT_EQ(keys_in(client.get_prefix("b/", {.after = "b/2"})), "b/3 ");
+  EXPECT_EQ(keys_in(client.get_prefix("b/", {.after = "0"})), "b/1 b/2 b/3 ");
+  EXPECT_EQ(keys_in(client.get_prefix("b/", {.after = "z"})), "");
+  EXPECT_EQ(keys_in(client.get_prefix("b/", {.after = "z", .descending = true})), "b/3 b/2 b/1 ");
+  EXPECT_EQ(keys_in(client.get_prefix("", {.after = "b/2", .descending = true})), "b/1 a ");
+  EXPECT_EQ(keys_in(client.get_prefix("", {.after = std::string(1, '\0'), .descending = true})), "");
+  EXPECT_EQ(keys_in(client.get_range("", "b/2")), "a b/1 ");
+  EXPECT_EQ(keys_in(client.get_range("b/3", "")), "b/3 c ");
+
+  EXPECT_EQ(client.compact(replaced->header().revision()), absl::OkStatus());
+  EXPECT_EQ(client.get("a", {.revision = 2}).status(), error(EtcdError::compacted));
+}
+
+TEST_P(WithServer, PrefixesAreErasedAndWatched) {
+  Client client = connect();
+  for (const char* key : {"a", "b/1", "b/2"}) ASSERT_TRUE(client.put(key, "v").ok());
+  EXPECT_TRUE(absl::IsInvalidArgument(client.erase_prefix("").status()));
+  const auto erased = client.erase_prefix("b/", {.prev_kv = true});
+  ASSERT_TRUE(erased.ok()) << erased.status();
+  EXPECT_EQ(erased->prev_kvs_size(), 2);
+  EXPECT_EQ(keys_in(client.get_prefix("")), "a ");
+  auto watch = client.watch_prefix("b/", {.start_revision = erased->header().revision(), .prev_kv = true});
+  pb::WatchResponse response;
+  ASSERT_TRUE(watch.next(response, kLongTimeout.timeout)) << watch.status();
+  ASSERT_EQ(response.events_size(), 2);
+  EXPECT_EQ(response.events(0).prev_kv().value(), "v");
+  EXPECT_EQ(client.call(erase_prefix_request(""))->deleted(), 1);
+}
+
+TEST_P(WithServer, KeysEndWithTheirLease) {
+  Client client = connect();
+  const auto lease = client.grant(std::chrono::milliseconds(599'001));
+  ASSERT_TRUE(lease.ok()) << lease.status();
+  EXPECT_EQ(client.keep_alive_once(*lease)->ttl(), 600);
+  EXPECT_GT(client.time_to_live(*lease).value_or(seconds(0)), seconds(0));
+  ASSERT_TRUE(client.put("k", "v", {.lease = *lease}).ok());
+  EXPECT_EQ(client.revoke(*lease), absl::OkStatus());
+  EXPECT_EQ(keys_in(client.get("k")), "");
+  EXPECT_EQ(client.revoke(*lease), error(EtcdError::lease_not_found));
+  EXPECT_EQ(client.time_to_live(*lease).status(), error(EtcdError::lease_not_found));
+  EXPECT_EQ(client.grant(seconds::max()).status(), absl::OkStatus());
+}
+
 // CLI-14: the server is killed while somebody writes.
 TEST_P(WithServer, WatchMissesAndRepeatsNothing) {
   Client client = connect();
@@ -329,7 +391,7 @@ TEST_P(WithServer, AWatchGoesOnAfterATimeout) {
 }
 
 TEST_P(WithServer, TheLongestTimesMeanNever) {
-  constexpr auto kNever = std::chrono::nanoseconds::max();
+  constexpr auto kNever = seconds::max();
   Client client = connect({.dial_timeout = kNever,
                            .connect_timeout = kNever,
                            .keep_alive_time = kNever,
