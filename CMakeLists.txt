@@ -1,15 +1,22 @@
 cmake_minimum_required(VERSION 4.4)
 project(holdfast VERSION 0.2.1 LANGUAGES CXX)
 
-if(NOT CMAKE_BUILD_TYPE)
-  set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
+# As part of another project, Holdfast defines only the client library, and changes none of that project's settings.
+if(PROJECT_IS_TOP_LEVEL)
+  if(NOT CMAKE_BUILD_TYPE)
+    set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
+  endif()
+  set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
+  set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
+  option(HOLDFAST_CLIENT_ONLY "Build only the client library, which needs none of the server's packages" OFF)
+else()
+  set(HOLDFAST_CLIENT_ONLY ON)
+  set(HOLDFAST_TARGET_PREFIX holdfast_)  # for the targets whose names don't begin with "holdfast"
 endif()
 set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
-set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
-set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
 
 # Only these options decide what is built. A package is either required or not looked for (docs/decisions/0086).
 option(HOLDFAST_BUILD_TESTS "Build the tests (needs GoogleTest, grpc++, lld and pytest)" OFF)
@@ -23,7 +30,11 @@ set(HOLDFAST_DEBUG_LEVEL 1 CACHE STRING "Debug information: 0 for none, 1 for li
 set(HOLDFAST_LINKER "" CACHE STRING "The argument of -fuse-ld, or empty for the default linker")
 set(HOLDFAST_SANITIZE "" CACHE STRING "address (with undefined) or thread")
 
-list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
+if(HOLDFAST_CLIENT_ONLY AND (HOLDFAST_BUILD_TESTS OR HOLDFAST_BUILD_MICROBENCHMARKS OR HOLDFAST_FUZZ))
+  message(FATAL_ERROR "The tests, microbenchmarks and fuzzers need the server. Build them without HOLDFAST_CLIENT_ONLY.")
+endif()
+
+set(CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake ${CMAKE_MODULE_PATH})
 include(compiler)
 include(layers)
 include(holdfast)
@@ -32,15 +43,27 @@ include(holdfast)
 set(HOLDFAST_CLIENT_LIBRARIES base env limits json client recipes client_grpc tls net http grpc os proto)
 
 # The headers that the build generates. clang-tidy needs them.
-add_custom_target(generated_sources)
+add_custom_target(${HOLDFAST_TARGET_PREFIX}generated_sources)
 
 add_subdirectory(proto)
-foreach(directory IN LISTS HOLDFAST_LIBRARY_DIRECTORIES)
-  add_subdirectory(src/${directory})
+foreach(library directory IN ZIP_LISTS HOLDFAST_LIBRARIES HOLDFAST_LIBRARY_DIRECTORIES)
+  if(NOT HOLDFAST_CLIENT_ONLY OR library IN_LIST HOLDFAST_CLIENT_LIBRARIES)
+    add_subdirectory(src/${directory})
+  endif()
 endforeach()
-foreach(folder apps/console apps/offline apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-migrate apps/holdfast-bench
-               dev/sim dev/holdfast-sim dev/raft-transcript dev/microbench)
+if(HOLDFAST_CLIENT_ONLY)
+  return()
+endif()
+
+foreach(folder apps/console apps/offline apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-migrate apps/holdfast-bench)
   add_subdirectory(${folder})
+endforeach()
+# Users don't need the simulator and the microbenchmarks, so a plain build makes them only on request.
+if(NOT HOLDFAST_BUILD_TESTS AND NOT HOLDFAST_BUILD_MICROBENCHMARKS)
+  set(on_request EXCLUDE_FROM_ALL)
+endif()
+foreach(folder dev/sim dev/holdfast-sim dev/raft-transcript dev/microbench)
+  add_subdirectory(${folder} ${on_request})
 endforeach()
 if(HOLDFAST_FUZZ)
   add_subdirectory(test/fuzz)

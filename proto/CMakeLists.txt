@@ -16,12 +16,16 @@ foreach(name IN LISTS names)
   list(APPEND sources ${gen}/holdfast/${name}.pb.cc)
 endforeach()
 
-add_custom_target(proto_sources DEPENDS ${sources})
-add_dependencies(generated_sources proto_sources)
+add_custom_target(${HOLDFAST_TARGET_PREFIX}proto_sources DEPENDS ${sources})
+add_dependencies(${HOLDFAST_TARGET_PREFIX}generated_sources ${HOLDFAST_TARGET_PREFIX}proto_sources)
+
+if(HOLDFAST_CLIENT_ONLY)
+  list(FILTER sources INCLUDE REGEX "/(auth|kv|rpc|version)\\.pb\\.cc$")
+endif()
 
 # Included as "rpc.pb.h", "kv.pb.h", ...
 add_library(holdfast_proto STATIC ${sources})
-add_dependencies(holdfast_proto proto_sources)
+add_dependencies(holdfast_proto ${HOLDFAST_TARGET_PREFIX}proto_sources)
 target_include_directories(holdfast_proto SYSTEM PUBLIC ${gen} ${gen}/holdfast)
 target_link_libraries(holdfast_proto PUBLIC protobuf::libprotobuf)
 # Generated files define the same names.

@@ -13,3 +13,7 @@ client_tests(java_jetcd BUSY)
 holdfast_python_test(client_connect_guide connect_guide_test.py NEEDS programs PARTS clients BUSY TIMEOUT 1500)
 set_tests_properties(client_connect_guide PROPERTIES RESOURCE_LOCK "go_etcd;java_jetcd")
 holdfast_python_test(client_cpp_examples cpp_examples_test.py NEEDS programs holdfast-client PARTS clients BUSY)
+holdfast_python_test(client_cpp_adoption cpp_adoption_test.py NEEDS holdfast-client PARTS clients BUSY TIMEOUT 1500)
+# That test compiles it. This target only gives clang-tidy its compile command.
+add_library(older_program OBJECT EXCLUDE_FROM_ALL older_program.cc)
+target_link_libraries(older_program PRIVATE holdfast::client)

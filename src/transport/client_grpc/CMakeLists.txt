@@ -2,38 +2,44 @@ holdfast_library(client_grpc
   SOURCES connect.cc local_transport.cc network_transport.cc
   DEPENDS base env client tls net http grpc os proto)
 
-# The client SDK: one archive with all code that system packages don't provide, the headers, and
-# files for pkg-config and CMake. Installed as the component "client".
-set(objects)
-foreach(library IN LISTS HOLDFAST_CLIENT_LIBRARIES)
-  list(APPEND objects $<TARGET_OBJECTS:holdfast_${library}>)
-endforeach()
-add_library(holdfast-client STATIC ${objects})
-set_target_properties(holdfast-client PROPERTIES LINKER_LANGUAGE CXX)
+# The client library for other programs, holdfast::client: one archive with all code that system packages don't provide.
+list(TRANSFORM HOLDFAST_CLIENT_LIBRARIES REPLACE ".+" "$<TARGET_OBJECTS:holdfast_\\0>" OUTPUT_VARIABLE objects)
+add_library(holdfast-client STATIC older_runtime.cc ${objects})
+add_library(holdfast::client ALIAS holdfast-client)
+set_target_properties(holdfast-client PROPERTIES UNITY_BUILD OFF)
+target_compile_options(holdfast-client PRIVATE -O2)
+target_compile_features(holdfast-client INTERFACE cxx_std_20)
+target_include_directories(holdfast-client SYSTEM INTERFACE ${CMAKE_CURRENT_BINARY_DIR}/include ${HOLDFAST_PROTO_DIR})
 
-set(library_folder lib/${CMAKE_LIBRARY_ARCHITECTURE})
-install(TARGETS holdfast-client ARCHIVE DESTINATION ${library_folder} COMPONENT client)
+# What it needs from the system, as CMake targets and as modules of pkg-config.
+target_link_libraries(holdfast-client
+  INTERFACE absl::cord absl::flat_hash_map absl::status absl::statusor absl::strings PkgConfig::CARES PkgConfig::NGHTTP2
+            OpenSSL::SSL OpenSSL::Crypto protobuf::libprotobuf ZLIB::ZLIB resolv Threads::Threads)
+set(modules "absl_cord absl_flat_hash_map absl_status absl_statusor absl_strings libcares libnghttp2 openssl protobuf zlib")
 if(NOT HOLDFAST_COMPILE_FMT)
-  set(shared_fmt fmt)
+  target_link_libraries(holdfast-client INTERFACE $<LINK_ONLY:fmt::fmt>)
+  string(APPEND modules " fmt")
 endif()
-configure_file(holdfast-client.pc.in holdfast-client.pc @ONLY)
-install(FILES ${CMAKE_CURRENT_BINARY_DIR}/holdfast-client.pc DESTINATION ${library_folder}/pkgconfig COMPONENT client)
-install(FILES holdfast-client-config.cmake DESTINATION ${library_folder}/cmake/holdfast-client COMPONENT client)
 
-# All headers are in one directory, so they include each other without the name of their library.
-set(headers ${CMAKE_CURRENT_BINARY_DIR}/include)
-foreach(path client/client client/coroutine client/duration client/requests
-             client/key_prefix client/methods client/naming client/options client/stream
-             client/txn recipes/cache recipes/deadline recipes/election recipes/kubernetes recipes/lock recipes/mirror
-             recipes/recipes recipes/stm)
-  get_filename_component(name ${path} NAME)
+# Users include the headers as <holdfast/NAME.h>, and must not find any of them under a shorter name.
+configure_file(quiet_abseil.h include/holdfast/quiet_abseil.h COPYONLY)
+set(headers quiet_abseil.h)
+foreach(path client/client client/coroutine client/duration client/key_prefix client/methods client/naming client/options
+             client/requests client/stream client/txn recipes/cache recipes/deadline recipes/election recipes/kubernetes
+             recipes/lock recipes/mirror recipes/recipes recipes/stm)
+  cmake_path(GET path FILENAME name)
   set(header ${PROJECT_SOURCE_DIR}/src/client/${path}.h)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${header})
   file(READ ${header} text)
-  string(REGEX REPLACE "#include \"(client|recipes)/" "#include \"" text "${text}")
-  file(CONFIGURE OUTPUT ${headers}/${name}.h CONTENT "${text}" @ONLY)
-  install(FILES ${headers}/${name}.h DESTINATION include/holdfast COMPONENT client)
+  string(REGEX REPLACE "#include \"(client/|recipes/)?([a-z_.]+\\.h)\"" "#include \"holdfast/\\2\"" text "${text}")
+  string(REPLACE "#pragma once\n" "#pragma once\n\n#include \"holdfast/quiet_abseil.h\"\n" text "${text}")
+  file(CONFIGURE OUTPUT include/holdfast/${name}.h CONTENT "${text}" @ONLY)
+  list(APPEND headers ${CMAKE_CURRENT_BINARY_DIR}/include/holdfast/${name}.h)
 endforeach()
 foreach(name auth kv rpc version)
-  install(FILES ${PROJECT_BINARY_DIR}/proto/gen/holdfast/${name}.pb.h DESTINATION include/holdfast COMPONENT client)
+  list(APPEND headers ${HOLDFAST_PROTO_DIR}/holdfast/${name}.pb.h)
 endforeach()
+
+if(PROJECT_IS_TOP_LEVEL)
+  include(install.cmake)
+endif()

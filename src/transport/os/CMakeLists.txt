@@ -5,6 +5,6 @@ holdfast_library(os
   DEPENDS base env limits
   PACKAGES absl::flat_hash_map absl::status absl::statusor absl::strings ZLIB::ZLIB)
 
-add_library(holdfast_static_program OBJECT static_program.cc)
+add_library(holdfast_static_program OBJECT EXCLUDE_FROM_ALL static_program.cc)
 holdfast_use_profile(holdfast_static_program)
 target_link_libraries(holdfast_static_program PRIVATE holdfast_os OpenSSL::Crypto)
