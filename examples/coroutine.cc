@@ -1,13 +1,12 @@
 // Reads two keys at the same time, without a thread for each.
 #include <holdfast/coroutine.h>
-#include <holdfast/txn.h>
 
 #include "example.h"
 
 using namespace holdfast;
 
 client::Coroutine<absl::StatusOr<std::string>> read(client::Client& client, std::string key) {
-  const etcdserverpb::RangeRequest request = client::op::get(key).request_range();
+  const auto request = client::get_request(key);
   const auto found = co_await async(client, request);
   if (!found.ok()) co_return found.status();
   co_return found->kvs().empty() ? "" : found->kvs(0).value();

@@ -1,6 +1,5 @@
 // Prints all keys with a prefix, and then each change. Nothing is missed between the two.
 #include <holdfast/client.h>
-#include <holdfast/txn.h>
 
 #include "example.h"
 
@@ -13,7 +12,7 @@ int main(int count, char** arguments) {
     const auto list = check(client.get_prefix(arguments[2]));
     for (const auto& pair : list.kvs()) std::cout << "has " << pair.key() << std::endl;
 
-    auto watch = client.watch(client::watch_prefix(arguments[2], list.header().revision() + 1));
+    auto watch = client.watch_prefix(arguments[2], {.start_revision = list.header().revision() + 1});
     etcdserverpb::WatchResponse response;
     while (watch.next(response) && response.compact_revision() == 0)
       for (const auto& event : response.events())

@@ -22,9 +22,9 @@ int main(int count, char** arguments) {
   // A writer of the settings would wait for the worker.
   recipes::SharedMutex settings(session, "jobs/settings");
   check(loading.wait());
-  check(settings.acquire_shared());
+  auto reading = check(settings.hold_shared());
   check(results.push(check(jobs.pop()) + " is done"));
-  check(settings.release());
+  check(reading.release());
 
   std::cout << check(results.pop()) << "\n";
   check(session.close());

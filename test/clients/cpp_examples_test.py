@@ -37,7 +37,8 @@ class Library(unittest.TestCase):
         text = "".join(f"#include <holdfast/{path.name}>\n" for path in self.headers) + """#include <iostream>
             #include <shared_mutex>
             using namespace holdfast::client;
-            using namespace holdfast::recipes;\n"""
+            using namespace holdfast::recipes;
+            using namespace std::chrono_literals;\n"""
         text += "".join(f"absl::Status f{i}(Client& client, Session& session) {{ {{ {body}\n}} return {{}}; }}\n"
                         for i, body in enumerate(functions))
         (self.folder / "a.cc").write_text(text)
@@ -59,7 +60,8 @@ class Library(unittest.TestCase):
             server.start()
             for command, output in (("put app/a 1", "revision 2"), ("get app/a", "1"), ("stm app/a", "2"), ("lock app/b x", "written"),
                                     ("optimistic_write app/b y", "written"), ("coroutine app/a app/b", "2 xy"), ("cache app/", "2"),
-                                    ("election me", "me leads"), ("queue", "repair is done"), ("naming host:80", "host:80")):
+                                    ("election me", "me leads"), ("queue", "repair is done"), ("naming host:80", "host:80"),
+                                    ("pages none/", "\n0 deleted")):
                 name, *arguments = command.split()
                 self.assertEqual(run(programs / name, server.url, *arguments), output + "\n", command)
             self.assertEqual(run(programs / "tls", secure, authority.certificate, certificate, key, "app/a"), "1 found\n")
@@ -74,6 +76,8 @@ class Library(unittest.TestCase):
             self.assertEqual(watch.stdout.readline(), "put app/c\n")
             holder.kill()
             self.assertEqual(watch.stdout.readline(), "deleted app/c\n")
+            run(programs / "put", server.url, "app/d", "")
+            self.assertEqual(run(programs / "pages", server.url, "app/"), "app/a app/b \napp/d \n3 deleted\n")
 
     def test_examples_in_headers_and_in_the_guide_compile(self):
         blocks = [re.sub(r"(?m)^//", "", block) for path in self.headers for block in re.findall(r"(?m)(?:^//   .*\n)+", path.read_text())]
@@ -85,13 +89,15 @@ class Library(unittest.TestCase):
         mistakes = {'Mutex m(session, "a"); std::lock_guard guard(m);': "named .lock.",
                     'SharedMutex m(session, "a"); std::shared_lock guard(m);': "named .lock_shared.",
                     'Mutex(session, "a").acquire();': "Mutex::acquire.*nodiscard", 'client.put("a", "b");': "Client::put.*nodiscard",
-                    'client.keep_alive(1);': "Stream<.*nodiscard", 'session.close();': "Session::close.*nodiscard"}
+                    'client.keep_alive(1);': "Stream<.*nodiscard", 'session.close();': "Session::close.*nodiscard",
+                    'Mutex(session, "a").hold(1s);': "Mutex::hold.*nodiscard", 'client.get("a", {.lease = 1});': "no matching.*Client::get"}
         with self.assertRaises(AssertionError) as caught:
             self.compile(mistakes, "-fsyntax-only")
         for error in mistakes.values():
             self.assertRegex(str(caught.exception), error)
         for path in self.headers:
             self.assertNotRegex(path.read_text(), r"(?m)^ *(static )?absl::Status(Or<.*>)? (?!await_)\w+\(", path)
+            self.assertNotRegex(path.read_text(), r"\b[A-Z]{2,4}-\d\d\b", "users don't know the rows of docs/behaviour")
 
     def test_it_links_into_a_shared_library_beside_other_protobuf_files(self):
         """Protobuf aborts at startup if two files have the same name, or two options the same number."""
