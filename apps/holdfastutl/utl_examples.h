@@ -6,6 +6,7 @@
 namespace holdfast::utl {
 
 inline constexpr std::string_view kExamples = R"(
+backup import --backup-url=/mnt/holdfast --backup-key-file=backup.key
 backup list --backup-url=/mnt/holdfast --backup-key-file=backup.key
 backup new-revision --backup-url=/mnt/holdfast --backup-key-file=backup.key
 # Restore the latest state to a data directory.

@@ -7,6 +7,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "apps/offline/snapshot_commands.h"
 #include "backend/lmdb/lmdb_engine.h"
+#include "backup/manifestless_import.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/table.h"
@@ -38,7 +39,8 @@ void handle_interrupts(void (*handler)(int)) {
 struct BackupFlags {
   BackupAccess access;
   offline::PointInTimeOptions restore;
-  bool is_trial = false;
+  std::string into;
+  bool is_trial = false, skips_unreadable = false;
 };
 
 void list_backup(BackupAccess& access, Format format) {
@@ -169,6 +171,26 @@ absl::StatusOr<backup::Catalog> BackupAccess::open(Key key) {
   return backup::read_catalog(*store_, repository_);
 }
 
+void BackupAccess::import(const std::string& into, bool skips_unreadable) {
+  if (!timeline.empty()) refuse_flags("an import has no --timeline; it converts the whole backup");
+  const s3::StoreParts parts{.files = console.files, .clock = console.clock, .random = console.random};
+  const auto source = expect_value(s3::open_restore_store(
+      url, parts, [this](const std::string& error) { return show_progress("retrying: " + error); }));
+  const auto destination = expect_value(s3::open_store(into.empty() ? url : into, parts));
+  os::SystemSecretRandom secrets;
+  backup::BackupImport job{.source = *source,
+                           .target = *destination,
+                           .is_in_place = into.empty() || into == url,
+                           .keys = expect_value(backup::load_keys(console.files, key_file_)),
+                           .random = secrets,
+                           .now = console.clock.unix_nanoseconds(),
+                           .progress = [this](const std::string& step) { return show_progress(step); }};
+  if (skips_unreadable) job.on_unreadable = [this](const absl::Status& why) { console.log.warn(message(why)); };
+  for (const backup::Timeline& each : expect_value(backup::import_manifestless(job)))
+    fmt::print("Timeline {}: {}\n", each.name, each.cause);
+  fmt::print("The import is complete. To let the cluster continue this backup, run `holdfastctl backup adopt`.\n");
+}
+
 absl::StatusOr<backup::Restored> BackupAccess::restore_temporarily(const backup::StoredTimeline& stored,
                                                                    const backup::RestoreTarget& to,
                                                                    const backup::ReplayOptions& options) {
@@ -243,6 +265,12 @@ cli::Command backup_command(const std::string& format) {
          expect(offline::verify_backup(access.console.environment(), access, access.timeline,
                                        options->is_trial ? offline::Trial::yes : offline::Trial::no));
        })},
+      {.usage = "import",
+       .summary = "Convert a backup that has no manifest",
+       .flags = {{"into", &options->into, "write the repository to this unused `URL`"},
+                 {"skip-unreadable", &options->skips_unreadable,
+                  "leave out objects that are corrupt, are missing or have another key"}},
+       .run = without_arguments([options] { options->access.import(options->into, options->skips_unreadable); })},
       {.usage = "new-revision",
        .summary = "Print an unused revision, for restoring several members",
        .run = without_arguments([options] { print_new_revision(options->access); })},

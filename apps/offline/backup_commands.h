@@ -44,6 +44,8 @@ class BackupAccess final : public offline::ReadableBackup {
   absl::StatusOr<backup::Restored> restore_temporarily(const backup::StoredTimeline& stored,
                                                        const backup::RestoreTarget& to,
                                                        const backup::ReplayOptions& options) override;
+  // Converts a backup without a manifest, in place if `into` is empty, and prints the result.
+  void import(const std::string& into, bool skips_unreadable);
 
   Console console;
   // The values of --backup-url and --timeline. A backup can hold several timelines, each a series of snapshots and Raft
