@@ -18,9 +18,8 @@ std::string find_uploader(CommandContext& session) {
   for (const std::string& endpoint : session.endpoints(false)) {
     const auto state = session.client().call(holdfastpb::BackupRequest(), session.short_call(endpoint));
     if (state.ok()) return endpoint;
-    error.Update(absl::IsUnimplemented(state.status())
-                     ? failed_precondition(endpoint + " runs etcd, a proxy or Holdfast 0.1.0")
-                     : state.status());
+    error.Update(absl::IsUnimplemented(state.status()) ? failed_precondition(endpoint + " runs etcd or a proxy")
+                                                       : state.status());
   }
   session.fail(error);
 }

@@ -24,7 +24,7 @@ absl::StatusOr<std::string> scrub_endpoint(CommandContext& session, const ScrubO
   request.set_start(true);
   const auto first = session.client().call(request, session.short_call(endpoint));
   if (absl::IsUnimplemented(first.status()))
-    return failed_precondition("this endpoint can't scrub, because it runs etcd, a proxy or Holdfast 0.1.0");
+    return failed_precondition("this endpoint can't scrub, because it runs etcd or a proxy");
   RETURN_IF_ERROR(first.status());
   if (!options.wait) return fmt::format("Started a scrub of {}.\n", endpoint);
   CommandDialog dialog;
