@@ -3,7 +3,6 @@
 JOBS ?= $(shell nproc)
 export JOBS
 export PATH := $(CURDIR)/.venv/bin:$(PATH):/usr/sbin
-record = $(if $(filter 1,$(RECORD)),--record)
 
 # The words after `test-long` are names of parts, not targets.
 ifneq ($(filter test-long,$(MAKECMDGOALS)),)
@@ -14,7 +13,7 @@ parts := $(wordlist 2,$(words $(MAKECMDGOALS)),$(MAKECMDGOALS))
 .PHONY: test-long $(parts)
 test-long:
 	@tools/install-deps python
-	@tools/run-tests $(parts) $(PART) $(if $(filter command,$(origin T)),$(T)) $(record)
+	@tools/run-tests $(parts) $(PART) $(if $(filter command,$(origin T)),$(T))
 $(parts):
 	@:
 else
@@ -53,7 +52,7 @@ help:
 	@echo '  make test-long   Run the long tests, or only the parts that you name; `tools/run-tests --help` lists them'
 	@echo '  make coverage    Report line coverage by library, and in build/coverage/html'
 	@echo '  make fuzz        Run every fuzz target for SECONDS_EACH seconds of CPU time (default: 60)'
-	@echo '  make lint        Run clang-format, and clang-tidy on changed lines; ARGS=--all checks all lines'
+	@echo '  make lint        Lint changed C++ lines, and new Python, shell and JavaScript files; ARGS=--help lists options'
 	@echo '  make tidy        Check the coding rules in HACKING.md'
 	@echo '  make deps        Install the packages that `make test` needs'
 	@echo
@@ -116,7 +115,7 @@ check: deps
 	@tools/run-tests --check='$(T)' $(PRESET:%=--preset=%)
 
 test coverage: deps
-	@tools/run-tests $@ $(record)
+	@tools/run-tests $@
 
 hostile:
 	@tools/install-deps build test
