@@ -82,6 +82,9 @@ add_link_options(LINKER:--as-needed)  # the default of Debian's g++, but not of 
 if(HOLDFAST_LINKER)
   add_link_options(-fuse-ld=${HOLDFAST_LINKER})
 endif()
+# A libstdc++ that was configured for glibc before 2.30, such as conda-forge's, would time condition variables by the wall clock.
+# Setting that clock back would then stall all timers.
+add_compile_definitions(_GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT=1)
 # Hardening (docs/decisions/0095; test/tools/hardening_test.py checks the binaries). Sanitizers have their own checks.
 add_compile_options(-fstack-protector-strong -fstack-clash-protection)
 add_compile_definitions(_GLIBCXX_ASSERTIONS)
