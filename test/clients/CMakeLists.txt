@@ -17,3 +17,11 @@ holdfast_python_test(client_cpp_adoption cpp_adoption_test.py NEEDS holdfast-cli
 # That test compiles it. This target only gives clang-tidy its compile command.
 add_library(older_program OBJECT EXCLUDE_FROM_ALL older_program.cc)
 target_link_libraries(older_program PRIVATE holdfast::client)
+
+# The tests above build these programs as users do. The targets only give clang-tidy their compiler flags.
+file(GLOB programs CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/examples/*.cc *.cc)
+foreach(program IN LISTS programs)
+  cmake_path(GET program STEM name)
+  add_library(client_program_${name} OBJECT EXCLUDE_FROM_ALL ${program})
+  target_link_libraries(client_program_${name} PRIVATE holdfast::client)
+endforeach()
