@@ -8,7 +8,6 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
 #include "apps/offline/snapshot_commands.h"
-#include "base/advice.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -267,7 +266,6 @@ std::string download(CommandContext& session, const std::function<void(std::stri
     session.fail(status, cli::kExitInterrupted);
   }
   auto stream = session.client().snapshot(options);
-  recovery::SnapshotStreamCheck hash;
   pb::SnapshotResponse piece;
   std::string version;
   uint64_t bytes = 0;
@@ -276,15 +274,14 @@ std::string download(CommandContext& session, const std::function<void(std::stri
     while (stream.next(piece, kSilenceMax)) {
       if (!piece.version().empty()) version = piece.version();
       take(piece.blob());
-      hash.add(piece.blob());
       bytes += piece.blob().size();
       progress.show(fmt::format("{} of {}", human_bytes(static_cast<int64_t>(bytes)),
                                 human_bytes(static_cast<int64_t>(bytes + piece.remaining_bytes()))));
     }
   }
-  if (!stream.status().ok()) session.fail(stream.status(), cli::kExitInterrupted);
-  if (const absl::Status checked = hash.finish(); !checked.ok())
-    fail(std::string(message(checked)), advice_in(checked));
+  const absl::Status status = stream.status();
+  if (absl::IsDataLoss(status) && bytes > 0) fail(std::string(message(status)), "Try again.");
+  if (!status.ok()) session.fail(status, cli::kExitInterrupted);
   return version;
 }
 

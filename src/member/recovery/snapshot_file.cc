@@ -165,29 +165,6 @@ absl::Status add_record(std::string_view stored_key, std::string_view value, std
 
 }  // namespace
 
-SnapshotStreamCheck::SnapshotStreamCheck() : context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {
-  CHECK(context_ != nullptr && EVP_DigestInit_ex(context_.get(), EVP_sha256(), nullptr) == 1);
-}
-
-void SnapshotStreamCheck::add(std::string_view bytes) {
-  bytes_ += bytes.size();
-  held_ += bytes;
-  if (held_.size() <= kDigestBytes) return;
-  const size_t size = held_.size() - kDigestBytes;
-  CHECK(EVP_DigestUpdate(context_.get(), held_.data(), size) == 1);
-  held_.erase(0, size);
-}
-
-absl::Status SnapshotStreamCheck::finish() {
-  if (bytes_ % kSectorBytes != kDigestBytes)
-    return absl::DataLossError(fmt::format("sha256 checksum not found [bytes: {}]", bytes_));
-  std::string digest(kDigestBytes, '\0');
-  CHECK(EVP_DigestFinal_ex(context_.get(), reinterpret_cast<unsigned char*>(digest.data()), nullptr) == 1);
-  if (digest == held_) return absl::OkStatus();
-  return with_advice(absl::DataLossError("the snapshot was corrupted in transit: its sha256 checksum is wrong"),
-                     "Try again.");
-}
-
 absl::Status check_digest(const ToolEnvironment& tool, const std::string& path, Digest digest) {
   auto file = tool.files.open(path, env::OpenMode::read);
   if (!file.ok()) return file.status();

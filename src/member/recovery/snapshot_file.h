@@ -1,8 +1,6 @@
 // These functions read, check and write snapshot files. They also read the database files of Holdfast and etcd.
 #pragma once
 
-#include <openssl/types.h>
-
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -63,19 +61,5 @@ absl::Status check_records(const ToolEnvironment& tool, backend::DatabaseFile& f
 // Checks the SHA-256 at the end of a snapshot. A database file that was copied from a data directory has none.
 enum class Digest : uint8_t { required, optional };
 absl::Status check_digest(const ToolEnvironment& tool, const std::string& path, Digest digest);
-
-// Checks that SHA-256 while a snapshot is being downloaded.
-class SnapshotStreamCheck {
- public:
-  SnapshotStreamCheck();
-  void add(std::string_view bytes);
-  // Call it once, after the last bytes. Errors: DataLoss.
-  absl::Status finish();
-
- private:
-  std::unique_ptr<EVP_MD_CTX, void (*)(EVP_MD_CTX*)> context_;
-  std::string held_;  // the last bytes, which may be the hash
-  uint64_t bytes_ = 0;
-};
 
 }  // namespace holdfast::recovery

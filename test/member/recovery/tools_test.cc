@@ -31,19 +31,6 @@ TEST_F(SnapshotFile, AMissingDigestMayBeAcceptedButNotAWrongOne) {
   EXPECT_THAT(snapshot_status(tool, path), Fails(kDataLoss, "expected sha256"));
 }
 
-TEST_F(SnapshotFile, ADownloadIsCheckedInPiecesOfAnySize) {
-  const auto check = [](std::string_view bytes, size_t piece) {
-    SnapshotStreamCheck stream;
-    for (size_t at = 0; at < bytes.size(); at += piece) stream.add(bytes.substr(at, piece));
-    return stream.finish();
-  };
-  std::string bytes = read(make_snapshot());
-  for (const size_t piece : {1, 31, 32, 33, 1 << 20}) EXPECT_EQ(check(bytes, piece), absl::OkStatus());
-  EXPECT_THAT(check(bytes.substr(1), 100), Fails(kDataLoss, "checksum not found"));
-  bytes[100] ^= 1;
-  EXPECT_THAT(check(bytes, 100), Fails(kDataLoss, "corrupted in transit"));
-}
-
 struct StoppedMember : ToolTest {
   bool is_etcd() { return datadir::find_databases(files, dir.paths()).value().has_etcd_database; }
   void mark(datadir::Marker marker) { std::ofstream(datadir::marker_path(dir.paths(), marker)) << ""; }
