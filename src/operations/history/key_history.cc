@@ -145,12 +145,12 @@ class KeyHistory {
       });
       if (status.ok()) reached = point.revision;
     };
-    const absl::Status replayed =
+    absl::Status replayed =
         sources_.backup
             ->restore_temporarily(timeline, {.revision = last}, {backup::RestoreTarget{.revision = start}, on_revision})
             .status();
+    if (message(replayed).ends_with("interrupted")) return replayed;
     status.Update(replayed);
-    if (message(status).ends_with("interrupted")) return status;
     if (!status.ok()) warn(timeline, message(status));
     pass((status.ok() ? last : reached).value, "backup " + timeline.info.name);
     return absl::OkStatus();
