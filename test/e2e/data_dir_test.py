@@ -6,6 +6,7 @@ import glob
 import hashlib
 import http.client
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -36,7 +37,11 @@ def as_nobody(server):
     counters = os.path.join(server.folder, "counters")
     os.mkdir(counters)
     shutil.chown(counters, "nobody")
-    return ["env", f"GCOV_PREFIX={counters}", "setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
+    # GCC's runtime may be in root's home directory.
+    for library in re.findall(r"=> (\S+/lib(?:stdc\+\+|gcc_s)\.\S+)", subprocess.run(["ldd", harness.HOLDFAST], capture_output=True, text=True).stdout):
+        shutil.copy(library, server.folder)
+    return ["env", f"GCOV_PREFIX={counters}", f"LD_LIBRARY_PATH={server.folder}",
+            "setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
 
 
 class DataDir(unittest.TestCase):
@@ -336,7 +341,7 @@ class Flags(unittest.TestCase):
                 self.assertIn("file descriptor limit of etcd process is too low; please set higher", ran.stderr)
                 self.assertFalse(os.path.exists(os.path.join(directory, "d", "member", "wal")))
 
-    @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
+    @unittest.skipUnless(rpc.available, "protoc or grpcio is not installed")
     def test_nested_request_with_a_small_stack(self):
         server = harness.Server(harness.HOLDFAST)
         self.addCleanup(server.close)
