@@ -20,8 +20,6 @@
 namespace holdfast::cluster {
 
 inline constexpr env::Duration kRepairTimeout = std::chrono::seconds(10);
-// The error text for a request that can't be decoded.
-inline constexpr std::string_view kMalformedRepairRequest = "the request is malformed";
 
 struct RepairRequest {
   static constexpr size_t kKeysMax = 64;

@@ -54,7 +54,7 @@ void RepairSource::end_request(MemberId member) {
 
 void RepairSource::respond(std::string_view bytes, Done on_response) {
   std::optional<cluster::RepairRequest> request = cluster::decode_repair_request(bytes);
-  if (!request) return on_response(invalid_argument(cluster::kMalformedRepairRequest));
+  if (!request) return on_response(invalid_argument("the request is malformed"));
   if (request->cluster != parts_.member.cluster_id()) return on_response(error(EtcdError::cluster_id_mismatch));
   const auto cluster = parts_.member.cluster();
   if (cluster->is_removed(request->member)) return on_response(error(EtcdError::member_not_found));

@@ -434,7 +434,7 @@ void DataRepair::replace_database(const std::string& obstacle) {
 
 void DataRepair::respond(std::string_view bytes, UniqueFunction<void(absl::StatusOr<std::string>)> done) {
   std::optional<cluster::RepairRequest> request = cluster::decode_repair_request(bytes);
-  if (!request) return done(invalid_argument(cluster::kMalformedRepairRequest));
+  if (!request) return done(invalid_argument("the request is malformed"));
   if (queued_requests_ >= kQueuedRequestsMax) return done(error(EtcdError::too_many_requests));
   ++queued_requests_;
   parts_.executor.post([this, request = *std::move(request), done = std::move(done)]() mutable {
