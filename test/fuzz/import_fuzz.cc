@@ -31,7 +31,7 @@ void try_database(FuzzInput& input) {
   sim::SimDisk disk(1);
   CHECK((*disk.open("/db", env::OpenMode::create))->write_at(0, bytes).ok());
   const auto file = backend::open_lmdb_file(disk, "/db");
-  absl::Status status = file.ok() ? backend::check_unchecksummed_file(**file).status() : file.status();
+  absl::Status status = file.ok() ? (*file)->verify().status() : file.status();
   if (status.ok())
     status = backend::import_unchecksummed_file(**file,
                                                 *backend::make_memory_engine(std::make_shared<backend::MemoryImage>()));

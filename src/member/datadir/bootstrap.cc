@@ -341,7 +341,7 @@ absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, 
   };
   if (directory->has_etcd_database)
     RETURN_IF_ERROR(take_over_etcd_data(wal_environment, config, open_engine, open_log));
-  RETURN_IF_ERROR(finish_conversion(wal_environment, config));
+  RETURN_IF_ERROR(finish_conversion(wal_environment, config, open_engine));
   // Open the backend first: its lock keeps a second process out before anything is written.
   auto engine = open_engine(config.backend_path());
   if (!engine.ok()) return engine.status();

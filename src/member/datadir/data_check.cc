@@ -78,7 +78,8 @@ absl::StatusOr<StoredPeers> read_members(backend::DatabaseFile& database) {
 }
 
 // Checks all records of Holdfast's database, and records the last applied entry in `check`.
-absl::Status read_backend(backend::DatabaseFile& database, const std::string& path, DataCheck& check) {
+absl::Status read_backend(backend::DatabaseFile& database, const std::string& path, DataCheck& check,
+                          uint64_t& converted_bytes) {
   const auto index = consistent_index_of(database);
   const auto term = database.get(backend::Bucket::meta, backend::kTermKey);
   const auto version = database.get(backend::Bucket::meta, backend::kStorageVersionKey);
@@ -86,7 +87,7 @@ absl::Status read_backend(backend::DatabaseFile& database, const std::string& pa
   if (const std::string text = version->value_or(""); !text.empty() && !is_known_storage_version(text))
     return failed_precondition(fmt::format("the storage version {} of {} is newer than this server's, {}", text, path,
                                            membership::kEtcdVersion));
-  RETURN_IF_ERROR(apply::check_database(database));
+  RETURN_IF_ERROR(apply::check_database(database, &converted_bytes));
   const auto all = read_members(database);
   if (!all.ok()) return all.status();
   check.members = all->members;
@@ -105,7 +106,16 @@ absl::Status read_database(const wal::WalEnvironment& environment, const cluster
   if (!directory.backend.empty()) {
     const auto ours = open_backend(directory.backend);
     if (!ours.ok()) return ours.status();
-    RETURN_IF_ERROR((*ours)->confirm(read_backend(**ours, directory.backend, check)));
+    ASSIGN_OR_RETURN(check.lacks_checksums, backend::lacks_checksums(environment.files, directory.backend));
+    uint64_t bytes = 0;
+    const absl::Status status = (*ours)->confirm(read_backend(**ours, directory.backend, check, bytes));
+    if (check.lacks_checksums)
+      check.checksums = backend::is_corruption(status)
+                            ? failed_precondition(
+                                  "a database without checksums can't be repaired. Check the disk, and then replace "
+                                  "this member or restore a snapshot")
+                            : backend::check_space_for_copy(environment.files, directory.backend, bytes);
+    RETURN_IF_ERROR(status);
     if (!directory.has_etcd_database) return absl::OkStatus();
     const auto theirs = backend::open_database_file(environment.files, config.backend_path());
     const absl::StatusOr<Index> applied = theirs.ok() ? consistent_index_of(**theirs) : theirs.status();
@@ -204,6 +214,7 @@ absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfi
 
 bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self) {
   bool has_alarm = false;
+  // A member whose ID is unknown may be the one that any alarm names.
   const auto check_alarm = [&](const auto& at) {
     wire::Reader alarm(at.key());  // an etcdserverpb.AlarmMember
     if (wire::Field member, type; alarm.next(member) && alarm.next(type))
@@ -211,9 +222,15 @@ bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, M
           type.varint == static_cast<uint64_t>(apply::AlarmType::corrupt) && (!self || member.varint == self.value);
     return absl::OkStatus();
   };
-  // A member whose ID is unknown may be the one that any alarm names.
-  if (const auto database = backend::open_corrupt_lmdb_file(files, config.backend_path()); database.ok())
-    (*database)->for_each(backend::Bucket::alarm, check_alarm).IgnoreError();
+  for (const std::string& path : {config.backend_path(), config.interim_backend_path()}) {
+    auto database = backend::open_lmdb_file(files, path);
+    if (backend::is_corruption(database.status())) database = backend::open_corrupt_lmdb_file(files, path);
+    const absl::Status read =
+        database.ok() ? (*database)->for_each(backend::Bucket::alarm, check_alarm) : database.status();
+    // A file that is missing, etcd's or corrupt has no more alarms to show.
+    if (!read.ok() && !absl::IsNotFound(read) && !absl::IsFailedPrecondition(read) && !backend::is_corruption(read))
+      return true;
+  }
   return has_alarm || files.exists(backend::divergence_path(config.backend_path())).value_or(true);
 }
 

@@ -39,7 +39,7 @@ absl::Status check_log_matches(const StoredLog& log, Index consistent_index, con
 absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfig& config);
 
 // True if the database of the member `self` is known to differ from those of the others, by its marker or by a CORRUPT
-// alarm. Its checksums prove nothing then.
+// alarm. Its checksums prove nothing then. Also true if an I/O error hides the answer.
 bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self);
 
 struct DataCheck {
@@ -51,6 +51,8 @@ struct DataCheck {
   // An error if one of the database's two meta pages is unusable, so that the last commit may be missing. Startup
   // repairs this.
   absl::Status other_state;
+  bool lacks_checksums = false;  // the database predates them, and startup would add them
+  absl::Status checksums;        // why that would fail; startup then exits without trying a repair
 
   // For a WAL and a database that can be read.
   raft::HardState state;
@@ -67,7 +69,7 @@ struct DataCheck {
   std::optional<membership::Version> cluster_version;
   wal::Metadata identity;  // member and cluster ID, usually readable even from a corrupt WAL; otherwise 0
 
-  bool can_start() const { return log.ok() && database.ok() && both.ok(); }
+  bool can_start() const { return log.ok() && database.ok() && both.ok() && checksums.ok(); }
 };
 
 // Reads the WAL and the whole database, even while a member runs. Only `data_dir` and `wal_dir` of the configuration

@@ -8,6 +8,7 @@
 #include "api/command.h"
 #include "apply/database_check.h"
 #include "backend/lmdb/lmdb_engine.h"
+#include "backend/lmdb/lmdb_file.h"
 #include "backend/memory_engine.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -317,19 +318,22 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const c
   RETURN_IF_ERROR(files.remove_all(aside));
   if (!files.link(database, aside).ok()) RETURN_IF_ERROR(files.rename(database, aside));
   RETURN_IF_ERROR(files.sync_directory(config.snap_dir()));
-  RETURN_IF_ERROR(finish_conversion(environment, config));
+  RETURN_IF_ERROR(finish_conversion(environment, config, open_engine));
   environment.logger.info(
       "converted an etcd data directory; its database is kept",
       {{"data-dir", config.data_dir}, {"kept-path", aside}, {"consistent-index", data->consistent}});
   return absl::OkStatus();
 }
 
-absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                               const cluster::OpenEngine& open_engine) {
   const std::string interim = config.interim_backend_path();
   if (const auto exists = environment.files.exists(interim); !exists.value_or(false)) return exists.status();
   for (const std::string& path : {interim, config.backend_path()})
     if (backend::is_in_use(environment.files, path))
       return absl::UnavailableError(fmt::format("backend: {} is in use by another process", path));
+  ASSIGN_OR_RETURN(const bool is_old, backend::lacks_checksums(environment.files, interim));
+  if (is_old) RETURN_IF_ERROR(open_engine(interim).status());
   backend::remove_helper_files(environment.files, interim);
   return env::rename_durably(environment.files, interim, config.backend_path());
 }

@@ -58,8 +58,10 @@ absl::Status check_space_for_takeover(env::FileSystem& files, const cluster::Mem
 absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                  const cluster::OpenEngine& open_engine,
                                  absl::FunctionRef<absl::Status(raft::EntryId applied)> open_log);
-// Renames holdfast.lmdb to db (step 3), if it exists. Unavailable if a process has either database open.
-absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
+// Renames holdfast.lmdb to db (step 3), if it exists. A file without checksums gets them first, so that the version that
+// wrote it can still start if that fails. Unavailable if a process has either database open.
+absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                               const cluster::OpenEngine& open_engine);
 
 // Locks the newest WAL segment, so that neither etcd nor Holdfast can start. Unavailable if either is running.
 absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment,

@@ -64,8 +64,11 @@ absl::StatusOr<std::unique_ptr<env::File>> lock_log(const ToolEnvironment& tool,
 }
 
 absl::StatusOr<std::unique_ptr<backend::Engine>> open_backend(const ToolEnvironment& tool, const DataDir& dir) {
-  RETURN_IF_ERROR(datadir::finish_conversion(tool.wal_environment(), dir.paths()));
-  return backend::open_lmdb_engine({.path = dir.paths().backend_path()}, tool.files, tool.process, tool.log);
+  const auto open_engine = [&](const std::string& path) {
+    return backend::open_lmdb_engine({.path = path}, tool.files, tool.process, tool.log);
+  };
+  RETURN_IF_ERROR(datadir::finish_conversion(tool.wal_environment(), dir.paths(), open_engine));
+  return open_engine(dir.paths().backend_path());
 }
 
 absl::Status write_database(const ToolEnvironment& tool, backend::Engine::Reader& state, const std::string& path) {

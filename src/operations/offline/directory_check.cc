@@ -27,6 +27,11 @@ absl::Status check_directory(const recovery::ToolEnvironment& tool, const recove
     tool.print("One of its two meta pages is unusable, and is repaired from the WAL at startup. {}\n",
                message(found->other_state));
   if (!found->both.ok()) tool.print("WAL and database don't belong together: {}\n", message(found->both));
+  if (found->lacks_checksums)
+    tool.print(
+        "The database has no checksums. Once a start has added them, the version that wrote it can't open it.\n");
+  if (!found->checksums.ok())
+    return failed_precondition(fmt::format("a start would fail: {}", message(found->checksums)));
   if (const absl::Status& log = found->log.ok() ? found->both : found->log;
       !found->is_etcd && startup::is_repairable(log) && !backend::is_corruption(log)) {
     if (found->is_in_use)

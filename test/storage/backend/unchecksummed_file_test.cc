@@ -26,6 +26,13 @@ class UnchecksummedFileTest : public testing::Test {
   void replace(const std::string& with) { ASSERT_TRUE(env::replace_file(files, options.path, with).ok()); }
   absl::Status open(env::FileSystem& through) { return open_lmdb_engine(options, through, process, log).status(); }
   bool has_checksums() { return open_corrupt_lmdb_file(files, options.path).ok(); }
+  // Returns the meta pages of a file, the older one first.
+  static std::array<lmdb::MetaPage, 2> metas_of(const std::string& file) {
+    std::array metas = {lmdb::MetaPage::parse(file.data(), 0).value_or(lmdb::MetaPage()),
+                        lmdb::MetaPage::parse(&file[kPage], 1).value_or(lmdb::MetaPage())};
+    std::ranges::sort(metas, {}, &lmdb::MetaPage::transaction);
+    return metas;
+  }
   BucketRecords read() {
     BucketRecords found;
     const auto file = *open_lmdb_file(files, options.path);
@@ -82,6 +89,32 @@ TEST_F(UnchecksummedFileTest, AFileWithALostPageIsRefusedAndKept) {
   const absl::Status status = open(files);
   EXPECT_TRUE(absl::IsFailedPrecondition(status) && !is_corruption(status)) << status;
   EXPECT_TRUE(bytes() == damaged);
+}
+
+TEST_F(UnchecksummedFileTest, OnlyTheNewestStateMustBeReadable) {
+  const std::string old = create(records);
+  const auto [older, newer] = metas_of(old);
+  replace(std::string(old).replace(newer.main.root * kPage, kPage, kPage, '\0'));
+  EXPECT_TRUE(is_corruption(open_lmdb_file(files, options.path).status()));
+  EXPECT_TRUE(is_corruption(open(files)));
+  replace(std::string(old).replace(older.main.root * kPage, kPage, kPage, '\0'));
+  EXPECT_EQ(read(), records);
+  ASSERT_EQ(open(files), absl::OkStatus());
+  EXPECT_TRUE(has_checksums());
+  EXPECT_EQ(read(), records);
+}
+
+TEST_F(UnchecksummedFileTest, AnOlderStateWithTheCurrentNamesRulesOutTheOldFormat) {
+  create(records);
+  ASSERT_EQ(open(files), absl::OkStatus());
+  const std::string current = bytes();
+  std::string mixed = create(records);
+  const uint64_t root = metas_of(mixed).front().main.root;
+  mixed.replace(root * kPage + 8, kPage - 8, current, metas_of(current).back().main.root * kPage + 8, kPage - 8);
+  replace(mixed);
+  EXPECT_FALSE(*lacks_checksums(files, options.path));
+  EXPECT_FALSE(open(files).ok());
+  EXPECT_TRUE(bytes() == mixed);
 }
 
 TEST_F(UnchecksummedFileTest, RecordsWithChecksumsNeverGetNewOnes) {

@@ -63,15 +63,6 @@ uint64_t expanded_bytes(const lmdb::FileState& state) {
   return std::max(state.used_pages() * state.meta.page_bytes, state.digests[lmdb::kKeyTree].bytes);
 }
 
-// The copy must not trigger the NOSPACE alarm.
-absl::Status check_space_for_copy(env::FileSystem& files, const std::string& path, uint64_t bytes) {
-  const absl::StatusOr<env::DiskSpace> space = files.disk_space(env::parent_of(path));
-  if (!space.ok() || space->available_bytes >= bytes + space->low_bytes()) return absl::OkStatus();
-  return absl::ResourceExhaustedError(
-      fmt::format("backend: no space left on device: a copy of {} needs {} more", path,
-                  human_bytes(static_cast<int64_t>(bytes + space->low_bytes() - space->available_bytes))));
-}
-
 absl::StatusOr<std::shared_ptr<LmdbEnv>> create_copy(const LmdbOptions& options, const lmdb::FileState& state,
                                                      env::FileSystem& files, Logger& log) {
   const uint64_t pages = std::min(state.used_pages(), state.pages.count);
@@ -447,7 +438,11 @@ absl::Status add_checksums(DatabaseFile& old, const LmdbOptions& options, env::F
   LmdbOptions copy = options;
   copy.path += kSuccessorSuffix;
   const auto replace = [&]() -> absl::Status {
-    ASSIGN_OR_RETURN(const uint64_t bytes, check_unchecksummed_file(old));
+    uint64_t bytes = 0;
+    RETURN_IF_ERROR(old.check([&](Bucket, std::string_view key, std::string_view value) {
+      bytes += imported_bytes(key, value);
+      return true;
+    }));
     RETURN_IF_ERROR(check_space_for_copy(files, options.path, bytes));
     ASSIGN_OR_RETURN(const auto env, create_env(options, kSuccessorSuffix, files, log));
     LmdbEngine engine(copy, files, process, log, nullptr, env);
@@ -540,11 +535,20 @@ absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& opti
   for (const char* suffix : {kDefragmentSuffix, kSuccessorSuffix})
     remove_file(files, options.path + suffix).IgnoreError();
   auto engine = open_or_create(options, files, process, log, guard);
-  if (!absl::IsFailedPrecondition(engine.status())) return engine;
+  if (!absl::IsFailedPrecondition(engine.status()) && !is_corruption(engine.status())) return engine;
   ASSIGN_OR_RETURN(const auto old, open_unchecksummed_file(files, options.path));
   if (old == nullptr) return engine;
   RETURN_IF_ERROR(add_checksums(*old, options, files, process, log));
   return open_or_create(options, files, process, log, guard);
+}
+
+// The copy must not trigger the NOSPACE alarm.
+absl::Status check_space_for_copy(env::FileSystem& files, const std::string& path, uint64_t bytes) {
+  const absl::StatusOr<env::DiskSpace> space = files.disk_space(env::parent_of(path));
+  if (!space.ok() || space->available_bytes >= bytes + space->low_bytes()) return absl::OkStatus();
+  return absl::ResourceExhaustedError(
+      fmt::format("backend: no space left on device: a copy of {} needs {} more", path,
+                  human_bytes(static_cast<int64_t>(bytes + space->low_bytes() - space->available_bytes))));
 }
 
 bool is_in_use(env::FileSystem& files, const std::string& path) {

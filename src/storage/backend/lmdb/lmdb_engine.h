@@ -81,6 +81,8 @@ absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions&
                                                               env::FileSystem& files, Logger& log,
                                                               const std::string& source = {});
 
+// Returns ResourceExhausted unless a copy of `bytes` fits next to the file `path`.
+absl::Status check_space_for_copy(env::FileSystem& files, const std::string& path, uint64_t bytes);
 // Returns true if another process has the file `path` open.
 bool is_in_use(env::FileSystem& files, const std::string& path);
 // Returns the paths of the files .suspect and .diverged.

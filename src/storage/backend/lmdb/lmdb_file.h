@@ -18,6 +18,8 @@ namespace holdfast::backend {
 // DatabaseFile::confirm() after the last read to learn whether the reads were valid. Returns FailedPrecondition for
 // another program's file.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path);
+// True if the file has the format without checksums, which open_lmdb_engine() converts and the functions below refuse.
+absl::StatusOr<bool> lacks_checksums(env::FileSystem& files, const std::string& path);
 // Like open_lmdb_file(), but only the file's summary must be intact. Its cursors can continue after an error.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path);
 // Like open_corrupt_lmdb_file(), but if both meta pages are lost, it searches the whole file for the newest summary. No

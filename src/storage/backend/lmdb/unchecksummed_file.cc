@@ -19,7 +19,7 @@ struct PlainState {
   uint64_t transaction = 0;
 };
 
-// Returns nothing if the main tree has anything but the trees of this format, such as a summary.
+// Returns nothing if the main tree has a name of the current format, and DataLoss if it has neither format.
 absl::StatusOr<std::optional<PlainState>> read_plain_state(env::File& file, const lmdb::MetaPage& meta) {
   ASSIGN_OR_RETURN(const uint64_t size, file.size());
   PlainState state{.pages = {.file = &file, .page_bytes = meta.page_bytes, .count = size / meta.page_bytes},
@@ -31,34 +31,36 @@ absl::StatusOr<std::optional<PlainState>> read_plain_state(env::File& file, cons
   uint64_t entries = 0;
   absl::StatusOr<bool> more;
   for (; (more = names.next()).value_or(false); ++entries) {
+    if (names.key().starts_with(lmdb::kFormatPrefix) || names.key() == lmdb::kSummaryKey) return std::nullopt;
     ASSIGN_OR_RETURN(const std::string_view value, names.value());
     size_t tree = 0;
     while (tree < lmdb::kTreeCount && lmdb::tree_name(tree) != names.key()) ++tree;
-    if (tree == lmdb::kTreeCount || !names.is_tree() || value.size() != lmdb::Tree::kBytes) return std::nullopt;
+    if (tree == lmdb::kTreeCount || !names.is_tree() || value.size() != lmdb::Tree::kBytes) break;
     state.trees[tree] = lmdb::Tree::parse(&value.front());
     is_missing[tree] = false;
   }
   RETURN_IF_ERROR(more.status());
-  if (entries != meta.main.entries || std::ranges::contains(is_missing, true)) return std::nullopt;
+  if (*more || entries != meta.main.entries || std::ranges::contains(is_missing, true))
+    return lmdb::corrupt_page(meta.main.root, "has a wrong list of buckets");
   return state;
 }
 
-// Returns the newer of the file's two states.
+// Returns the newer of the file's two states. Without checksums, the older one can't stand in for it.
 absl::StatusOr<std::optional<PlainState>> find_plain_state(env::File& file) {
-  std::optional<PlainState> newest;
-  uint64_t offset = 0;
+  std::array<lmdb::MetaPage, lmdb::kMetaPages> metas = {};
   for (uint64_t slot = 0; slot < lmdb::kMetaPages; ++slot) {
     std::array<char, lmdb::MetaPage::kBytes> bytes = {};
-    RETURN_IF_ERROR(file.read_at(offset, bytes.data(), bytes.size()).status());
+    RETURN_IF_ERROR(file.read_at(slot * metas[0].page_bytes, bytes.data(), bytes.size()).status());
     const std::optional<lmdb::MetaPage> meta = lmdb::MetaPage::parse(bytes.data(), slot);
     if (!meta) return std::nullopt;
-    offset = meta->page_bytes;
-    if (meta->transaction == 0 && meta->main.root == lmdb::kNoPage) continue;  // the file has had only one commit
-    ASSIGN_OR_RETURN(const std::optional<PlainState> state, read_plain_state(file, *meta));
-    if (!state) return std::nullopt;
-    if (!newest || state->transaction > newest->transaction) newest = state;
+    metas[slot] = *meta;
   }
-  return newest;
+  std::ranges::sort(metas, {}, &lmdb::MetaPage::transaction);
+  const auto& [older, newer] = metas;
+  const auto superseded = read_plain_state(file, older);
+  if (!absl::IsDataLoss(superseded.status())) RETURN_IF_ERROR(superseded.status());
+  if (superseded.ok() ? !superseded->has_value() : older.transaction + 1 != newer.transaction) return std::nullopt;
+  return read_plain_state(file, newer);
 }
 
 // Merges a bucket's own tree with its entries in the tree of long keys.
@@ -160,19 +162,11 @@ class UnchecksummedFile final : public DatabaseFile {
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_unchecksummed_file(env::FileSystem& files, const std::string& path) {
   ASSIGN_OR_RETURN(auto file, files.open(path, env::OpenMode::read));
   const auto found = find_plain_state(*file);
-  RETURN_IF_ERROR(lmdb::in_file(found.status(), path));
+  if (absl::IsDataLoss(found.status())) return nullptr;
+  RETURN_IF_ERROR(found.status());
   const std::optional<PlainState>& state = *found;
   if (!state) return nullptr;
   return std::make_unique<UnchecksummedFile>(std::move(file), *state, path);
-}
-
-absl::StatusOr<uint64_t> check_unchecksummed_file(DatabaseFile& file) {
-  uint64_t bytes = 0;
-  RETURN_IF_ERROR(file.check([&](Bucket, std::string_view key, std::string_view value) {
-    bytes += imported_bytes(key, value);
-    return true;
-  }));
-  return bytes;
 }
 
 absl::Status import_unchecksummed_file(DatabaseFile& file, Engine& engine) {

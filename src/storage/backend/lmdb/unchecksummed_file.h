@@ -2,7 +2,6 @@
 // and no summary (docs/decisions/0140). No other code knows that format. Private to backend/.
 #pragma once
 
-#include <cstdint>
 #include <memory>
 #include <string>
 
@@ -11,12 +10,9 @@
 
 namespace holdfast::backend {
 
-// Call it for a file that lmdb::find_state() has refused with FailedPrecondition. Returns null unless both meta pages
-// show that it has this format, so that a corrupt file with checksums is never taken for one.
+// Returns null unless the file's newest state has this format and the other state has no trace of the current one, so
+// that a corrupt file with checksums is never taken for an old one.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_unchecksummed_file(env::FileSystem& files, const std::string& path);
-
-// Reads all records, and returns an estimate of their disk space in the current format.
-absl::StatusOr<uint64_t> check_unchecksummed_file(DatabaseFile& file);
 
 // Copies the records into the empty `engine`, and reads them back. The index snapshot is left out; the store rebuilds it.
 absl::Status import_unchecksummed_file(DatabaseFile& file, Engine& engine);
