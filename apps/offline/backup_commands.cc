@@ -180,15 +180,21 @@ void BackupAccess::import(const std::string& into, bool skips_unreadable) {
   os::SystemSecretRandom secrets;
   backup::BackupImport job{.source = *source,
                            .target = *destination,
-                           .is_in_place = into.empty() || into == url,
                            .keys = expect_value(backup::load_keys(console.files, key_file_)),
                            .random = secrets,
                            .now = console.clock.unix_nanoseconds(),
                            .progress = [this](const std::string& step) { return show_progress(step); }};
   if (skips_unreadable) job.on_unreadable = [this](const absl::Status& why) { console.log.warn(message(why)); };
-  for (const backup::Timeline& each : expect_value(backup::import_manifestless(job)))
-    fmt::print("Timeline {}: {}\n", each.name, each.cause);
-  fmt::print("The import is complete. To let the cluster continue this backup, run `holdfastctl backup adopt`.\n");
+  const backup::Imported imported = expect_value(backup::import_manifestless(job));
+  for (const backup::Timeline& each : imported.timelines) fmt::print("Timeline {}: {}\n", each.name, each.cause);
+  if (imported.incomplete.empty())
+    fmt::print("The import is complete.\n");
+  else
+    fmt::print(
+        "The repository lacks objects of {}. Keep the old directories: once those objects are readable, you can "
+        "import everything into an unused URL with --into.\n",
+        fmt::join(imported.incomplete, ", "));
+  fmt::print("To let the cluster continue this backup, run `holdfastctl backup adopt`.\n");
 }
 
 absl::StatusOr<backup::Restored> BackupAccess::restore_temporarily(const backup::StoredTimeline& stored,

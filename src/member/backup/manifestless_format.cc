@@ -117,6 +117,16 @@ absl::StatusOr<std::vector<History>> list_histories(ObjectStore& store, const st
   return histories;
 }
 
+absl::StatusOr<bool> has_deleted_history(ObjectStore& store) {
+  ASSIGN_OR_RETURN(const auto directories, store.list_versioned_directories());
+  for (const std::string& name : directories) {
+    if (!is_history_name(name)) continue;
+    ASSIGN_OR_RETURN(const bool has_deleted, store.has_deleted_objects(object_directory(name, ObjectKind::snapshot)));
+    if (has_deleted) return true;
+  }
+  return false;
+}
+
 absl::StatusOr<Header> read_header(ObjectStore& store, const std::string& name) {
   ASSIGN_OR_RETURN(const std::string bytes, read_range(store, name, 0, kHeaderBytes));
   return decode_header(bytes, name);

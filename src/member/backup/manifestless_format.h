@@ -27,6 +27,8 @@ struct History {
 // Returns the histories that have objects. `root` is the listing of the store's root. Sends no request unless one of
 // those names looks like a history's.
 absl::StatusOr<std::vector<History>> list_histories(ObjectStore& store, const std::vector<std::string>& root);
+// True if a versioned bucket has deleted snapshots of a history.
+absl::StatusOr<bool> has_deleted_history(ObjectStore& store);
 
 struct Header {
   ClusterId cluster = {};

@@ -4,11 +4,13 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <span>
 
 #include "backup/manifestless_format.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "fmt/format.h"
+#include "fmt/ranges.h"
 
 namespace holdfast::backup {
 
@@ -33,7 +35,12 @@ struct FoundHistory {
   std::optional<Header> head;  // of the newest object that has a valid header
   bool has_key = false;
 
-  std::string cause() const { return fmt::format("import of {} up to {}", history.name, history.last_sequence()); }
+  // The causes of its timelines tell a later run which objects they have.
+  std::string cause() const {
+    return fmt::format("import of {}, {} objects up to {}", history.name,
+                       history.logs.size() + history.snapshots.size(), history.last_sequence());
+  }
+  std::string partial_cause() const { return "partial " + cause(); }
 };
 
 absl::StatusOr<std::optional<Header>> find_head(ObjectStore& store, const History& history) {
@@ -141,13 +148,13 @@ class HistoryImport {
  public:
   // `uptime` advances by a nanosecond for each object. That orders them, and none expires before the new owner has run
   // for a whole retention period.
-  HistoryImport(const BackupImport& import, const FoundHistory& found, Repository& repository, env::Duration& uptime)
-      : import_(import), found_(found), history_(found.history), repository_(repository), uptime_(uptime) {}
+  HistoryImport(const BackupImport& import, const History& history, Repository& repository, env::Duration& uptime)
+      : import_(import), history_(history), repository_(repository), uptime_(uptime) {}
 
   absl::Status run() {
     if (history_.snapshots.empty())
-      return tolerate(import_, absl::NotFoundError("a snapshot is missing in " +
-                                                   object_directory(history_.name, ObjectKind::snapshot)));
+      return skip(
+          absl::NotFoundError("a snapshot is missing in " + object_directory(history_.name, ObjectKind::snapshot)));
     std::set<std::pair<uint64_t, ObjectKind>> objects;  // a log object comes before the snapshot of its end
     for (const uint64_t sequence : history_.snapshots) objects.emplace(sequence, ObjectKind::snapshot);
     for (const uint64_t sequence : history_.logs)
@@ -161,16 +168,21 @@ class HistoryImport {
       const std::string name = history_.object_name(kind, sequence);
       RETURN_IF_ERROR(import_.progress(fmt::format("importing {} of {}", name, history_.last_sequence())));
       if (sequence > complete + (kind == ObjectKind::log ? 1 : 0))
-        RETURN_IF_ERROR(
-            tolerate(import_, absl::NotFoundError(fmt::format("the object {} is missing",
-                                                              history_.object_name(ObjectKind::log, complete + 1)))));
+        RETURN_IF_ERROR(skip(absl::NotFoundError(
+            fmt::format("the object {} is missing", history_.object_name(ObjectKind::log, complete + 1)))));
       complete = sequence;
       RETURN_IF_ERROR(kind == ObjectKind::log ? copy_log(name) : copy_snapshot(name));
     }
     return end_timeline();
   }
+  bool has_skipped() const { return has_skipped_; }
 
  private:
+  absl::Status skip(const absl::Status& status) {
+    has_skipped_ |= !status.ok();
+    return tolerate(import_, status);
+  }
+
   // Digests are keyed by the repository. Where the entry is lost or has expired, the old digest links the objects.
   LogPosition translate(LogPosition old) const { return old == old_end_ ? new_end_ : old; }
 
@@ -184,7 +196,6 @@ class HistoryImport {
     Timeline info{.name = fmt::format("{}-{:08x}", repository_.manifest.next_timeline_number() + (copy_ ? 1 : 0),
                                       short_mac(repository_.keys.names, "import " + snapshot) >> 32),
                   .cluster = first.cluster,
-                  .cause = found_.cause(),
                   .began = {first.reached.time, uptime_},
                   .first_revision = first.reached.revision};
     if (copy_) std::tie(info.parent, info.branch) = std::tie(copy_->info().name, first.reached.revision);
@@ -193,7 +204,7 @@ class HistoryImport {
 
   absl::Status copy_snapshot(const std::string& name) {
     auto reader = manifestless::HistoryReader::open(import_.source, import_.keys, name);
-    if (!reader.ok()) return tolerate(import_, reader.status());
+    if (!reader.ok()) return skip(reader.status());
     const Header header = reader->header();
     std::unique_ptr<TimelineCopy> next;
     if (!copy_ || header.reached.time + kHistorySkewMax < last_time_) {
@@ -213,7 +224,7 @@ class HistoryImport {
         RETURN_IF_ERROR(import_.progress("importing " + name));
         RETURN_IF_ERROR(writer.write_frame(*frame));
       }
-      RETURN_IF_ERROR(tolerate(import_, frame.status()));
+      RETURN_IF_ERROR(skip(frame.status()));
       return frame.ok();
     };
     ASSIGN_OR_RETURN(const bool is_copied, (next ? next : copy_)->write(object, copy_frames));
@@ -233,10 +244,10 @@ class HistoryImport {
     if (!copy_) return absl::OkStatus();  // no snapshot leads to it
     auto reader = manifestless::HistoryReader::open(import_.source, import_.keys, name);
     absl::StatusOr<LogBatch> batch = reader.ok() ? reader->read_batch() : reader.status();
-    if (!batch.ok()) return tolerate(import_, batch.status());
+    if (!batch.ok()) return skip(batch.status());
     const Header& header = reader->header();
     if (header.previous.index <= old_end_.index && header.previous != old_end_)
-      return tolerate(import_, absl::DataLossError(fmt::format("the object {} doesn't continue the one before", name)));
+      return skip(absl::DataLossError(fmt::format("the object {} doesn't continue the one before", name)));
     // An idle cluster wrote empty objects, which only say that the state is still the same.
     if (batch->entries.empty()) {
       if (pending_ && pending_->is_timed && header.previous == old_end_) {
@@ -293,7 +304,6 @@ class HistoryImport {
   };
 
   const BackupImport& import_;
-  const FoundHistory& found_;
   const History& history_;
   Repository& repository_;
   env::Duration& uptime_;
@@ -302,27 +312,35 @@ class HistoryImport {
   LogPosition old_end_, new_end_;  // of the last object
   uint64_t sequence_ = 0;
   int64_t last_time_ = 0;
+  bool has_skipped_ = false;
 };
 
 // The keys are stored first, so that a second attempt can use the objects of the first.
 absl::StatusOr<Repository> open_target(const BackupImport& import, int64_t created) {
   ASSIGN_OR_RETURN(const auto root, import.target.list(""));
   absl::StatusOr<Repository> found = read_repository(import.target, root, import.keys);
-  if (!absl::IsNotFound(found.status())) return found;
-  Repository repository = new_repository(import.keys, created, import.random);
-  RETURN_IF_ERROR(update_repository(import.target, repository, import.keys, import.random));
-  return repository;
+  if (absl::IsNotFound(found.status())) found = new_repository(import.keys, created, import.random);
+  if (!found.ok() || !found->manifest.timelines.empty()) return found;
+  if (std::exchange(found->manifest.format, Manifest::kUnfinishedImport) != Manifest::kUnfinishedImport)
+    RETURN_IF_ERROR(update_repository(import.target, *found, import.keys, import.random));
+  return found;
 }
 
-absl::StatusOr<std::vector<Timeline>> check_imported(const Manifest& manifest, const std::vector<FoundHistory>& found) {
-  std::vector<Timeline> imported;
-  for (const Timeline& each : manifest.timelines)
-    if (std::ranges::contains(found, each.cause, &FoundHistory::cause)) imported.push_back(each);
-  if (std::ranges::contains(imported, found.back().cause(), &Timeline::cause)) return imported;
+absl::StatusOr<Imported> check_imported(const BackupImport& import, const Manifest& manifest,
+                                        const std::vector<FoundHistory>& found) {
+  Imported imported;
+  for (const FoundHistory& each : found) {
+    for (const Timeline& timeline : manifest.timelines)
+      if (timeline.cause == each.cause() || timeline.cause == each.partial_cause())
+        imported.timelines.push_back(timeline);
+    if (!std::ranges::contains(manifest.timelines, each.cause(), &Timeline::cause))
+      imported.incomplete.push_back(each.history.name);
+  }
+  if (imported.incomplete.empty() || (import.on_unreadable && !imported.timelines.empty())) return imported;
   return failed_precondition(
-      fmt::format("there already is a repository at the target, and it lacks the end of {}. Import into an unused URL "
-                  "with --into. Nothing was changed",
-                  found.back().history.name));
+      fmt::format("there already is a repository at the target, and it lacks objects of {}. Keep the old directories, "
+                  "and import them into an unused URL with --into. Nothing was changed",
+                  fmt::join(imported.incomplete, ", ")));
 }
 
 // Each history that the newest doesn't continue may be the latest. If such a one is lost, no other may pass for it.
@@ -334,7 +352,10 @@ absl::Status import_histories(const BackupImport& import, const std::vector<Foun
   env::Duration uptime{};
   for (const FoundHistory& each : found) {
     const size_t before = timelines.size();
-    if (each.has_key) RETURN_IF_ERROR(HistoryImport(import, each, repository, uptime).run());
+    HistoryImport copy(import, each.history, repository, uptime);
+    if (each.has_key) RETURN_IF_ERROR(copy.run());
+    for (Timeline& added : std::span(timelines).subspan(before))
+      added.cause = copy.has_skipped() ? each.partial_cause() : each.cause();
     if (continues(found.back(), each)) continue;
     if (timelines.size() == before)
       has_lost_latest = true;
@@ -355,7 +376,7 @@ absl::StatusOr<std::vector<History>> list_source(const BackupImport& import) {
 
 }  // namespace
 
-absl::StatusOr<std::vector<Timeline>> import_manifestless(const BackupImport& import) {
+absl::StatusOr<Imported> import_manifestless(const BackupImport& import) {
   absl::Status nothing = failed_precondition(
       "no history of this backup can be restored. Check --backup-key-file, or give the cluster another --backup-url");
   ASSIGN_OR_RETURN(const std::vector<History> histories, list_source(import));
@@ -365,17 +386,15 @@ absl::StatusOr<std::vector<Timeline>> import_manifestless(const BackupImport& im
   if (first == found.end()) return nothing;
   ASSIGN_OR_RETURN(Repository repository,
                    open_target(import, std::min(import.now, first->head.value_or(Header()).began.time)));
-  if (!repository.manifest.timelines.empty()) return check_imported(repository.manifest, found);
+  if (!repository.manifest.timelines.empty()) return check_imported(import, repository.manifest, found);
   RETURN_IF_ERROR(import_histories(import, found, repository));
   if (repository.manifest.timelines.empty()) return nothing;
-  // In place, the manifest would hide whatever was added meanwhile.
-  if (import.is_in_place) {
-    ASSIGN_OR_RETURN(const std::vector<History> now, list_source(import));
-    if (now != histories)
-      return absl::AbortedError("a member still writes the old format. Upgrade or stop it, and run the import again");
-  }
+  ASSIGN_OR_RETURN(const std::vector<History> now, list_source(import));
+  if (now != histories)
+    return absl::AbortedError("a member still writes the old format. Upgrade or stop it, and run the import again");
+  repository.manifest.format = Manifest().format;
   RETURN_IF_ERROR(update_repository(import.target, repository, import.keys, import.random));
-  return std::move(repository.manifest.timelines);
+  return check_imported(import, repository.manifest, found);
 }
 
 }  // namespace holdfast::backup

@@ -13,8 +13,7 @@ namespace holdfast::backup {
 struct BackupImport {
   ObjectStore& source;  // is only read
   ObjectStore& target;
-  bool is_in_place = false;  // the two have one URL
-  UserKeys keys = {};        // of all histories; the first also encrypts the repository
+  UserKeys keys = {};  // of all histories; the first also encrypts the repository
   env::SecretRandom& random;
   int64_t now = 0;  // Unix nanoseconds
   // If set, it gets the error of each object that is corrupt, is missing or has another key, and the import continues.
@@ -22,9 +21,15 @@ struct BackupImport {
   ShowProgress progress = [](const std::string&) { return absl::OkStatus(); };
 };
 
-// Returns the imported timelines, which the target's manifest lists only once they are complete. After an error, another
-// call continues the import, and after success it changes nothing. NotFound if the source has no such backup,
-// FailedPrecondition if the target has another repository.
-absl::StatusOr<std::vector<Timeline>> import_manifestless(const BackupImport& import);
+struct Imported {
+  std::vector<Timeline> timelines;
+  // The old directories that have objects which the repository lacks. Empty without `on_unreadable`.
+  std::vector<std::string> incomplete;
+};
+
+// The target's manifest lists the timelines only once they are all written. After an error, another call continues the
+// import. After success it changes nothing, and only compares the manifest with the source's listing. NotFound if the
+// source has no such backup, FailedPrecondition if the target has a repository that lacks some of it.
+absl::StatusOr<Imported> import_manifestless(const BackupImport& import);
 
 }  // namespace holdfast::backup

@@ -42,6 +42,9 @@ class ObjectStore {
   virtual absl::Status remove(const std::vector<std::string>& names) = 0;
   // True if `directory` of a versioned bucket has had objects that are now deleted; false if the store doesn't tell.
   virtual absl::StatusOr<bool> has_deleted_objects(const std::string& directory) { return false; }
+  // Returns the directories in the root of a versioned bucket, including those whose objects are all deleted; none if
+  // the store doesn't tell.
+  virtual absl::StatusOr<std::vector<std::string>> list_versioned_directories() { return std::vector<std::string>(); }
   // A hint that replaces the previous one: the caller will read these objects in this order, each from its beginning
   // and in ranges of kRangeBytes.
   virtual void prefetch(const std::vector<std::string>& names) {}

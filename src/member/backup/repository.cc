@@ -19,6 +19,7 @@ namespace {
 
 constexpr size_t kManifestsTriedMax = 100, kDirectoriesTriedMax = 100;
 constexpr uint64_t kGenerationsKept = 10;
+constexpr std::string_view kImportCommand = "`holdfastutl backup import`";
 
 // "manifest/000000000007-NONCE-MAC", or "manifest/000000000007-NONCE-claim-MAC".
 struct ManifestName {
@@ -104,7 +105,7 @@ absl::StatusOr<Repository> read_manifest(ObjectStore& store, const ManifestName&
   if (!manifest || *text != with_checksum(lines[0], lines[1]) || !absl::Base64Unescape(lines[1], &secrets) ||
       std::ranges::any_of(manifest->timelines, [](const Timeline& each) { return timeline_number(each.name) == 0; }))
     return corrupt;
-  if (manifest->format != Manifest().format)
+  if (manifest->format > Manifest().format)
     return absl::UnimplementedError("the backup needs a later version of Holdfast");
   Repository repository{.manifest = *manifest, .generation = name.generation};
   if (const std::string* key = find_key(keys, manifest->key)) {
@@ -148,6 +149,12 @@ absl::StatusOr<Repository> read_newest(ObjectStore& store, std::vector<ManifestN
   return errors.empty() ? absl::NotFoundError("there is no backup at this URL") : errors.front();
 }
 
+absl::Status deleted_backup() {
+  return absl::DataLossError(
+      "the backup was deleted, but the bucket has its versions. To restore them, add as-of=TIME to the URL, with a "
+      "time before the deletion");
+}
+
 }  // namespace
 
 absl::StatusOr<UserKeys> load_keys(env::FileSystem& files, const std::string& paths) {
@@ -185,11 +192,21 @@ absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& k
   if (repository.ok() ? !repository->manifest.timelines.empty() : !absl::IsNotFound(repository.status()))
     return repository;
   ASSIGN_OR_RETURN(const auto histories, manifestless::list_histories(store, root));
-  if (histories.empty()) return repository;
-  return failed_precondition(
-      "this backup has an earlier format, without a manifest. Convert it by running `holdfastutl backup import` with "
-      "the "
-      "same --backup-url and --backup-key-file; if the store is read-only, add --into=NEW_URL");
+  if (!histories.empty())
+    return failed_precondition(
+        fmt::format("this backup has an earlier format, without a manifest. Convert it by running {} with the same "
+                    "--backup-url and --backup-key-file; if the store is read-only, add --into=NEW_URL",
+                    kImportCommand));
+  if (repository.ok() && repository->manifest.format == Manifest::kUnfinishedImport)
+    return failed_precondition(
+        fmt::format("an import into this URL is unfinished. To continue it, run {} again", kImportCommand));
+  if (repository.ok()) return repository;
+  ASSIGN_OR_RETURN(const bool was_deleted, manifestless::has_deleted_history(store));
+  return was_deleted ? deleted_backup() : repository.status();
+}
+
+bool needs_import(const absl::Status& status) {
+  return absl::IsFailedPrecondition(status) && message(status).contains(kImportCommand);
 }
 
 absl::StatusOr<Repository> read_repository(ObjectStore& store, const std::vector<std::string>& root,
@@ -209,10 +226,7 @@ absl::StatusOr<Repository> read_repository(ObjectStore& store, const std::vector
   const absl::StatusOr<bool> was_deleted =
       absl::IsNotFound(repository.status()) ? store.has_deleted_objects(kManifestDirectory) : false;
   RETURN_IF_ERROR(was_deleted.status());
-  if (*was_deleted)
-    return absl::DataLossError(
-        "the backup was deleted, but the bucket has its versions. To restore them, add as-of=TIME to the URL, with a "
-        "time before the deletion");
+  if (*was_deleted) return deleted_backup();
   if (absl::IsNotFound(repository.status()) && !directories.empty())
     return absl::DataLossError(
         fmt::format("the backup has the timeline {}, but no manifest. Check its mount. If it is permanently lost, "

@@ -66,6 +66,9 @@ struct Owner {
 };
 
 struct Manifest {
+  // The format until an import has added its timelines. Unlike a new field, it also stops releases that don't know it.
+  static constexpr uint64_t kUnfinishedImport = 0;
+
   uint64_t format = 1;
   uint64_t id = 0;
   int64_t created = 0;                // Unix nanoseconds
@@ -104,9 +107,10 @@ enum class Trust : uint8_t {
   unverified,  // without keys, any manifest; good only for showing names
 };
 // Errors: NotFound if there is no trace of a repository, Unauthenticated for wrong keys, DataLoss, Unimplemented,
-// FailedPrecondition if the store has only a backup that import_manifestless() must convert first.
+// and FailedPrecondition, for which needs_import() is true, if import_manifestless() must run first.
 absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& keys, Trust trust = Trust::newest);
-// Like open_repository(), but ignores a backup without a manifest. `root` is the listing of the store's root.
+bool needs_import(const absl::Status& status);
+// Like open_repository(), but ignores that an import is needed. `root` is the listing of the store's root.
 absl::StatusOr<Repository> read_repository(ObjectStore& store, const std::vector<std::string>& root,
                                            const UserKeys& keys, Trust trust = Trust::newest);
 

@@ -49,13 +49,30 @@ class ManifestlessImport : public ::testing::Test, protected env::SecretRandom {
     return name;
   }
 
-  absl::Status run() {
-    BackupImport job{
-        .source = store_, .target = store_, .is_in_place = true, .keys = keys_, .random = *this, .now = 999 * kSecond};
+  absl::Status run() { return run_into(store_); }
+  absl::Status run_into(ObjectStore& target) {
+    BackupImport job{.source = store_, .target = target, .keys = keys_, .random = *this, .now = 999 * kSecond};
     if (skips_) job.on_unreadable = [this](const absl::Status&) { ++skipped_; };
-    return import_manifestless(job).status();
+    ASSIGN_OR_RETURN(const Imported imported, import_manifestless(job));
+    incomplete_ = imported.incomplete;
+    return absl::OkStatus();
   }
-  bool needs_import() { return message(open_repository(store_, keys_).status()).contains("backup import"); }
+  bool needs_import() { return backup::needs_import(open_repository(store_, keys_).status()); }
+
+  // Expects that a run in place changes nothing and names `history`, and that one into another store is complete.
+  void expect_that_only_into_adds(const std::string& history) {
+    const sim::MemoryStore::Objects before = objects_;
+    skips_ = true;
+    EXPECT_EQ(run(), absl::OkStatus());
+    EXPECT_EQ(incomplete_, std::vector{history});
+    skips_ = false;
+    const absl::Status status = run();
+    EXPECT_TRUE(message(status).contains("lacks objects of " + history) && message(status).contains("--into"))
+        << status;
+    EXPECT_EQ(run_into(other_store_), absl::OkStatus());
+    EXPECT_TRUE(incomplete_.empty());
+    EXPECT_EQ(objects_, before);
+  }
 
   // Returns the restorable ranges of each timeline, as REVISION@SECOND. Those that may be the latest have a star.
   std::string ranges() {
@@ -73,8 +90,9 @@ class ManifestlessImport : public ::testing::Test, protected env::SecretRandom {
   }
 
   Random random_{1};
-  sim::MemoryStore::Objects objects_;
-  sim::MemoryStore store_{objects_};
+  sim::MemoryStore::Objects objects_, other_objects_;
+  sim::MemoryStore store_{objects_}, other_store_{other_objects_};
+  std::vector<std::string> incomplete_;
   std::string key_ = "old key";
   UserKeys keys_ = {"new key", "old key"};
   manifestless::Header head_;
@@ -178,6 +196,8 @@ TEST_F(ManifestlessImport, AnEarlierHistoryDoesNotPassForALostOne) {
   skips_ = true;
   ASSERT_EQ(run(), absl::OkStatus());
   EXPECT_EQ(ranges(), "[1@10-1@10 faults=0]");
+  ASSERT_EQ(run(), absl::OkStatus());
+  EXPECT_EQ(incomplete_, std::vector<std::string>{"b-1"});
 }
 
 TEST_F(ManifestlessImport, AClockThatWasSetBackBeginsATimeline) {
@@ -213,6 +233,73 @@ TEST_F(ManifestlessImport, WhatAnOldMemberStillWritesIsNotHidden) {
   const sim::MemoryStore::Objects before = objects_;
   EXPECT_TRUE(message(run()).contains("--into"));
   EXPECT_EQ(objects_, before);
+}
+
+TEST_F(ManifestlessImport, AHistoryWhoseKeyIsFoundLaterIsReportedMissing) {
+  begin_history(0xa, 10, 1);
+  key_ = "new key";
+  begin_history(0xb, 20, 1);
+  keys_ = {"new key"};
+  skips_ = true;
+  ASSERT_EQ(run(), absl::OkStatus());
+  EXPECT_EQ(incomplete_, std::vector<std::string>{"a-1"});
+  keys_.emplace_back("old key");
+  expect_that_only_into_adds("a-1");
+}
+
+TEST_F(ManifestlessImport, AnObjectThatIsRepairedLaterIsReportedMissing) {
+  begin_history(0xa, 10, 1);
+  const std::string log = add_entry(20), intact = objects_[log];
+  objects_[log].pop_back();
+  skips_ = true;
+  ASSERT_EQ(run(), absl::OkStatus());
+  objects_[log] = intact;
+  expect_that_only_into_adds("a-1");
+}
+
+TEST_F(ManifestlessImport, AnObjectThatIsAddedToAnEarlierHistoryIsReportedMissing) {
+  begin_history(0xb, 30, 2);
+  begin_history(0xa, 10, 1);
+  add_entry(20);
+  ASSERT_EQ(run(), absl::OkStatus());
+  add_snapshot();
+  expect_that_only_into_adds("a-1");
+}
+
+TEST_F(ManifestlessImport, AnotherRepositoryIsNoPartialImport) {
+  begin_history(0xa, 10, 1);
+  ASSERT_EQ(run_into(other_store_), absl::OkStatus());
+  objects_.clear();
+  begin_history(0xb, 10, 1);
+  skips_ = true;
+  EXPECT_TRUE(absl::IsFailedPrecondition(run_into(other_store_)));
+}
+
+TEST_F(ManifestlessImport, TheTargetOfAnUnfinishedImportIsNotTakenForUnused) {
+  begin_history(0xa, 10, 1);
+  const std::string log = add_entry(20), intact = objects_[log];
+  for (const bool has_empty_repository : {false, true}) {
+    other_objects_.clear();
+    Repository empty = new_repository(keys_, 0, *this);
+    ASSERT_TRUE(!has_empty_repository || update_repository(other_store_, empty, keys_, *this).ok());
+    objects_[log].pop_back();
+    ASSERT_TRUE(absl::IsDataLoss(run_into(other_store_)));
+    EXPECT_TRUE(backup::needs_import(open_repository(other_store_, keys_).status()));
+    objects_[log] = intact;
+    ASSERT_EQ(run_into(other_store_), absl::OkStatus());
+    EXPECT_EQ(open_repository(other_store_, keys_)->manifest.format, Manifest().format);
+  }
+}
+
+TEST_F(ManifestlessImport, AnOldWriterAlsoStopsAnImportIntoAnotherStore) {
+  begin_history(0xa, 10, 1);
+  other_store_.change = [this](const std::function<void()>& request) {
+    if (sequence_ == 0) add_entry(20);
+    request();
+    return absl::OkStatus();
+  };
+  EXPECT_TRUE(absl::IsAborted(run_into(other_store_)));
+  EXPECT_EQ(run_into(other_store_), absl::OkStatus());
 }
 
 TEST_F(ManifestlessImport, OtherDirectoriesAreNoBackup) {
