@@ -4,6 +4,7 @@ released_data/make has written each archive. 86b91d9 has databases without check
 import hashlib
 import json
 import pathlib
+import re
 import shutil
 import subprocess
 import tempfile
@@ -33,6 +34,10 @@ def versions_with(*parts):
 
 def manifestless(*parts):
     return pytest.mark.parametrize("part", [(MANIFESTLESS, part) for part in parts], indirect=True, ids="-".join)
+
+
+def unchecksummed(*parts):
+    return pytest.mark.parametrize("part", [("86b91d9", part) for part in parts], indirect=True, ids="-".join)
 
 
 def files_in(folder):
@@ -125,6 +130,34 @@ def test_members_start_with_all_their_data(part):
     assert Session(member).Put(key=b"new").header.revision == len(part.expected["contents"]["revisions"]) + 1
 
 
+@unchecksummed("member")
+def test_a_database_without_checksums_may_have_the_current_name(part):
+    snap = part.folder / "m1/member/snap"
+    for file in list(snap.glob("holdfast.lmdb*")):
+        file.rename(snap / file.name.replace("holdfast.lmdb", "db"))
+    member, = part.stored_cluster().members
+    assert "the version that wrote it can't open it" in run(harness.UTL, "check", member.data_dir)
+    assert describe(Session(member.start())) == part.expected["contents"]
+
+
+@unchecksummed("cluster")
+def test_a_failed_conversion_is_predicted_and_changes_nothing(part):
+    member = part.stored_cluster().members[0]
+    data = pathlib.Path(member.data_dir)
+    database = data / "member/snap/holdfast.lmdb"
+    with database.open("r+b") as file:
+        for found in re.finditer(b"app/060", file.read()):
+            file.seek(found.start() // 4096 * 4096)
+            file.write(bytes(4096))
+    before = files_in(data)
+    for command in [harness.HOLDFAST, "check", *member.command()[1:]], [harness.UTL, "check", data]:
+        output = run(*command, fails=True, cwd=member.cluster.folder)
+        assert "can't be repaired" in output and "the version that wrote it can't open it" in output
+    assert "which is unchanged" in member.start_in_vain()
+    assert "which is unchanged" in run(harness.UTL, "defrag", f"--data-dir={data}", fails=True)
+    assert files_in(data) == before
+
+
 @versions_with("member")
 def test_a_copy_of_the_database_file_is_restored(part):
     database = part.folder / "m1/member/snap/db"
@@ -189,6 +222,8 @@ def test_the_owner_continues_its_backup(part):
     session.Put(key=b"new", value=b"since the upgrade")
     if part.version == MANIFESTLESS:
         member.wait_until_said("holdfastutl backup import")
+        flags = member.command("--restore-from-backup=if-any", state="auto")[1:]
+        assert "backup import" in run(harness.HOLDFAST, "check", "--running", *flags, cwd=member.cluster.folder)
         assert "backup import" in run(harness.CTL, f"--endpoints={member.url}", "--user=root:pw", "backup", "adopt", "--yes", fails=True)
         assert files_in(part.store) == before
         part.backup("import")
@@ -211,6 +246,7 @@ def test_a_backup_without_a_manifest_is_never_taken_for_no_backup(part):
     assert "`holdfastutl backup import`" in member.start_in_vain(state="auto")
     assert files_in(part.store) == before
     imported, after = part.backup("import"), files_in(part.store)
+    assert "The import is complete" in imported
     assert (part.backup("import"), files_in(part.store)) == (imported, after)
     assert Session(member.start(state="auto")).Range(key=b"\0", range_end=b"\0").count == int(
         part.expected["points"][-1]["contents"]["revisions"][-1].split()[0])
@@ -238,6 +274,6 @@ def test_an_import_loses_restore_points_only_if_it_is_told_to(part):
     last.write_bytes(last.read_bytes()[:-1])
     assert f"{last.name} is corrupt" in part.backup("import", fails=True)
     assert "`holdfastutl backup import`" in part.backup("list", fails=True)
-    part.backup("import", "--skip-unreadable")
+    assert "Keep the old directories" in part.backup("import", "--skip-unreadable")
     first = part.expected["points"][0]
     assert part.restored_backup(f"--to-time={first['time']}") == first["contents"]

@@ -25,8 +25,8 @@ void check_key_file(const std::string& path, env::FileSystem& files, CheckReport
 
 }  // namespace
 
-void check_backup_stores(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock,
-                         CheckReport& report) {
+void check_backup_stores(const config::ServerConfig& config, bool may_restore, env::FileSystem& files,
+                         const env::Clock& clock, CheckReport& report) {
   os::SystemRandom random;
   const auto check = [&](const std::string& url, const std::string& key_file, bool writes) {
     const auto store = settings::open_for_check(url, writes, {.files = files, .clock = clock, .random = random});
@@ -36,6 +36,8 @@ void check_backup_stores(const config::ServerConfig& config, env::FileSystem& fi
         backup::open_repository(**store, backup::load_keys(files, key_file).value_or(backup::UserKeys()));
     if (absl::IsNotFound(repository.status()) && (writes || config.restore_from_backup == "if-any"))
       report.note(fmt::format("{} has no backup yet", url));
+    else if (backup::needs_import(repository.status()) && !may_restore)
+      report.warning(fmt::format("{} can't be used yet: {}", url, message(repository.status())));
     else if (report.expect(repository.status()))
       report.good(fmt::format("can open the backup in {}, whose owner has the peer URLs {}", url,
                               fmt::join(repository->manifest.owner.peer_urls, ",")));

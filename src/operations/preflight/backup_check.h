@@ -9,7 +9,8 @@
 
 namespace holdfast::preflight {
 
-void check_backup_stores(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock,
-                         CheckReport& report);
+// `may_restore`: the member has no data, and --restore-from-backup is set.
+void check_backup_stores(const config::ServerConfig& config, bool may_restore, env::FileSystem& files,
+                         const env::Clock& clock, CheckReport& report);
 
 }  // namespace holdfast::preflight

@@ -91,7 +91,9 @@ class StartCheck {
     if (!settings_.wal_dir.empty()) check_disk(settings_.wal_dir);
     if (!config_.restore_url().empty()) {
       report_.begin("backup");
-      check_backup_stores(config_, files_, clock_, report_);
+      const bool may_restore =
+          !config_.restore_from_backup.empty() && !wal::exists(files_, settings_.wal_path()).value_or(true);
+      check_backup_stores(config_, may_restore, files_, clock_, report_);
     }
     report_.begin("data");
     return is_running_ ? describe_running_member() : check_data();
@@ -334,10 +336,7 @@ class StartCheck {
       if (settings_.is_auto() && datadir::needs_new_id(unusable)) return check_replacement(unusable);
       report_.warning(message(unusable));
     }
-    const auto has_others = [&] {
-      const auto sources = startup::read_local_data({files_, clock_, quiet, metrics}, settings_);
-      return sources.ok() && !sources->peer_urls.empty();
-    };
+    if (data->lacks_checksums && !check_conversion(*data)) return "";
     if (log_repair.ok() && (data->database.ok() || (backend::is_corruption(data->database) && has_others()))) {
       report_.warning(message(log));
       if (!data->database.ok()) report_.warning(message(data->database));
@@ -373,6 +372,20 @@ class StartCheck {
                        settings_.force_new_cluster ? ", and REMOVE ALL OTHER MEMBERS (--force-new-cluster)"
                        : has_majority ? ". It would ignore the --initial-cluster flags"
                                       : ", but serve only when more members run. Most of them couldn't be tested");
+  }
+
+  bool has_others() {
+    env::NullMetrics metrics;
+    NullLogger quiet;
+    const auto sources = startup::read_local_data({files_, clock_, quiet, metrics}, settings_);
+    return sources.ok() && !sources->peer_urls.empty();
+  }
+
+  bool check_conversion(const datadir::DataCheck& data) {
+    report_.warning(
+        "the database has no checksums. Once a start has added them, the version that wrote it can't open it");
+    if (!data.checksums.ok()) report_.expect(data.database);
+    return report_.expect(data.checksums);
   }
 
   // The check only reads, but startup writes.

@@ -23,7 +23,8 @@ class StartCheckTest : public testing::Test {
   // Returns the exit code for a single member that listens only on a unix socket.
   int check(std::vector<std::string> flags) {
     const std::string socket = "unix://" + directory.file("socket");
-    flags.append_range(std::vector<std::string>{"--data-dir=" + directory.file("data"), "--listen-peer-urls=none",
+    flags.insert_range(flags.begin(),
+                       std::vector<std::string>{"--data-dir=" + directory.file("data"), "--listen-peer-urls=none",
                                                 "--listen-client-urls=" + socket, "--advertise-client-urls=" + socket});
     return check_start(config::outcome_of(flags), false, [this](std::string_view text) { output += text; });
   }
@@ -59,6 +60,18 @@ TEST_F(StartCheckTest, WarnsAboutAWeakBackupKey) {
       << output;
   EXPECT_THAT(output, HasSubstr("is easy to guess"));
   EXPECT_THAT(output, HasSubstr("has no backup yet"));
+}
+
+TEST_F(StartCheckTest, ABackupThatNeedsAnImportIsAProblemOnlyForARestore) {
+  std::filesystem::create_directories(directory.file("backup/abc-1/snapshots"));
+  directory.write("backup/abc-1/snapshots/000000000000", "");
+  const std::string url = "--backup-url=file://" + directory.file("backup");
+  EXPECT_EQ(check({url, "--backup-unencrypted"}), 0) << output;
+  EXPECT_THAT(output, testing::ContainsRegex("warning  backup: [^\n]*holdfastutl backup import"));
+  EXPECT_EQ(check({url, "--backup-unencrypted", "--initial-cluster-state=auto",
+                   "--listen-peer-urls=unix://" + directory.file("peers"), "--restore-from-backup=if-any"}),
+            1);
+  EXPECT_THAT(output, testing::ContainsRegex("PROBLEM  backup: [^\n]*holdfastutl backup import"));
 }
 
 TEST(StartError, IsPermanentOnlyIfWaitingCannotHelp) {
