@@ -131,9 +131,20 @@ class AnyStore:
 
 
 class WithVersions:
-    def test_versions_outlive_an_overwrite_and_a_deletion(self):
+    def enable_versions(self):
         self.assertTrue(self.bucket.request("PUT", "?versioning=", '<VersioningConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/">'
                                                                    "<Status>Enabled</Status></VersioningConfiguration>"))
+
+    def test_a_deleted_backup_without_a_manifest_is_not_taken_for_none(self):
+        self.enable_versions()
+        self.check()  # it deletes its own objects
+        self.assertIn("there is no backup", self.backup("list", status=1))
+        for method in "PUT", "DELETE":
+            self.assertTrue(self.bucket.request(method, urllib.parse.quote(f"/{self.prefix}/a b+c/abc-1/snapshots/000000000000")))
+        self.assertIn("as-of", self.backup("list", status=1))
+
+    def test_versions_outlive_an_overwrite_and_a_deletion(self):
+        self.enable_versions()
         member, = self.cluster().start().members
         for _ in range(2):
             self.client(member).Put(key=b"k")

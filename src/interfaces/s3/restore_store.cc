@@ -132,6 +132,9 @@ class PrefetchingStore final : public ReadOnlyStore {
     return with_retries<std::vector<std::string>>([&] { return store_->list(directory); });
   }
 
+  absl::StatusOr<std::vector<std::string>> list_versioned_directories() override {
+    return with_retries<std::vector<std::string>>([&] { return store_->list_versioned_directories(); });
+  }
   absl::StatusOr<bool> has_deleted_objects(const std::string& directory) override {
     return with_retries<bool>([&] { return store_->has_deleted_objects(directory); });
   }

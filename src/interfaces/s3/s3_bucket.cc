@@ -84,6 +84,12 @@ class S3Store final : public RemoteStore {
     return page.ok() && page->contains("/DeleteMarker");
   }
 
+  absl::StatusOr<std::vector<std::string>> list_versioned_directories() override {
+    auto names = list_past(url_.prefix, -1);  // no object is that old
+    if (names.ok() || absl::IsUnavailable(names.status()) || absl::IsCancelled(names.status())) return names;
+    return std::vector<std::string>();
+  }
+
  private:
   // Shared with the clones, so that a read needs no listing of its own.
   struct ListedVersions {
