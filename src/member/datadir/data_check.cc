@@ -3,6 +3,7 @@
 #include "apply/alarm_store.h"
 #include "apply/database_check.h"
 #include "backend/backend.h"
+#include "backend/database_file.h"
 #include "backend/lmdb/lmdb_engine.h"
 #include "backend/lmdb/lmdb_file.h"
 #include "base/errors.h"
@@ -223,12 +224,12 @@ bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, M
     return absl::OkStatus();
   };
   for (const std::string& path : {config.backend_path(), config.interim_backend_path()}) {
-    auto database = backend::open_lmdb_file(files, path);
+    auto database = backend::open_database_file(files, path);
     if (backend::is_corruption(database.status())) database = backend::open_corrupt_lmdb_file(files, path);
     const absl::Status read =
         database.ok() ? (*database)->for_each(backend::Bucket::alarm, check_alarm) : database.status();
-    // A file that is missing, etcd's or corrupt has no more alarms to show.
-    if (!read.ok() && !absl::IsNotFound(read) && !absl::IsFailedPrecondition(read) && !backend::is_corruption(read))
+    // A file that is missing or corrupt has no more alarms to show.
+    if (!read.ok() && !absl::IsNotFound(read) && !absl::IsFailedPrecondition(read) && !absl::IsDataLoss(read))
       return true;
   }
   return has_alarm || files.exists(backend::divergence_path(config.backend_path())).value_or(true);

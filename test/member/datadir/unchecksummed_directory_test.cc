@@ -7,6 +7,7 @@
 #include "os/posix_file_system.h"
 #include "sim/sim_disk.h"
 #include "test/failing_file_system.h"
+#include "test/storage/backend/bbolt_fixture.h"
 #include "test/storage/wal/wal_fixture.h"
 #include "test/support/temporary_directory.h"
 #include "test/throwing_process.h"
@@ -50,6 +51,20 @@ TEST_F(UnchecksummedDirectory, ItsCorruptAlarmCountsUnderEitherName) {
     EXPECT_TRUE(has_diverged(files, config, MemberId(7))) << path;
     EXPECT_FALSE(has_diverged(files, config, MemberId(8))) << path;
   }
+}
+
+TEST_F(UnchecksummedDirectory, EtcdsCorruptAlarmCountsToo) {
+  const auto has_alarm = [&](std::string_view bytes, uint64_t member) {
+    CHECK(files.create_directories(config.snap_dir()).ok() &&
+          env::replace_file(files, config.backend_path(), bytes).ok());
+    return has_diverged(files, config, MemberId(member));
+  };
+  backend::Contents contents;
+  contents[backend::Bucket::alarm]["\x08\x07\x10\x02"] = "";
+  EXPECT_TRUE(has_alarm(backend::write_bbolt(contents), 7));
+  EXPECT_FALSE(has_alarm(backend::write_bbolt(contents), 8));
+  EXPECT_FALSE(has_alarm("", 7));
+  EXPECT_FALSE(has_alarm(std::string(1 << 16, 'x'), 7));
 }
 
 TEST_F(UnchecksummedDirectory, AFileThatCannotBeOpenedMayHaveAnAlarm) {
