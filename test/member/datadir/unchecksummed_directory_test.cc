@@ -60,7 +60,7 @@ TEST_F(UnchecksummedDirectory, EtcdsCorruptAlarmCountsToo) {
     return has_diverged(files, config, MemberId(member));
   };
   backend::Contents contents;
-  contents[backend::Bucket::alarm]["\x08\x07\x10\x02"] = "";
+  contents[{"alarm", "\x08\x07\x10\x02"}] = "";
   EXPECT_TRUE(has_alarm(backend::write_bbolt(contents), 7));
   EXPECT_FALSE(has_alarm(backend::write_bbolt(contents), 8));
   EXPECT_FALSE(has_alarm("", 7));
