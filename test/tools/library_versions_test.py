@@ -4,13 +4,14 @@ import re
 import subprocess
 
 import pytest
+
 import script
 
 
 def configure(directory, *options):
     """Returns the error, or None."""
     result = subprocess.run(["cmake", "-G", "Ninja", "-S", script.TOOLS.parent, "-B", directory / "build", *options],
-                            env=os.environ | {"PKG_CONFIG_PATH": str(directory)}, capture_output=True, text=True)
+                            env=os.environ | {"PKG_CONFIG_PATH": str(directory)}, capture_output=True, text=True, check=False)
     return " ".join(result.stderr.split()) if result.returncode else None
 
 

@@ -251,9 +251,10 @@ class HistoryImport {
     // An idle cluster wrote empty objects, which only say that the state is still the same.
     if (batch->entries.empty()) {
       if (pending_ && pending_->is_timed && header.previous == old_end_) {
+        auto& time = pending_->object.reached.time;
         RestorePoint reached = header.reached;
         keep_monotonic(reached);
-        pending_->object.reached.time = std::max(pending_->object.reached.time, reached.time);
+        time = std::max(time, reached.time);
       }
       return absl::OkStatus();
     }
