@@ -168,7 +168,8 @@ TEST_F(Survey, AScrubEndsWithItsRepairsOrTheirTimeout) {
   state.set_passes(1);
   const auto follow = [&](const std::function<void()>& step) {
     return follow_scrub(clock, dialog, {"a", {}, {}, 1s}, [&] {
-      const holdfastpb::ScrubResponse before = state;
+      holdfastpb::ScrubResponse before;
+      before.CopyFrom(state);
       step();
       return before;
     });
