@@ -213,7 +213,8 @@ absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfi
   return log.ok() ? log->corruption : log.status();
 }
 
-bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self) {
+bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self,
+                  const std::string& database_path) {
   bool has_alarm = false;
   // A member whose ID is unknown may be the one that any alarm names.
   const auto check_alarm = [&](const auto& at) {
@@ -223,15 +224,16 @@ bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, M
           type.varint == static_cast<uint64_t>(apply::AlarmType::corrupt) && (!self || member.varint == self.value);
     return absl::OkStatus();
   };
-  for (const std::string& path : {config.backend_path(), config.interim_backend_path()}) {
-    auto database = backend::open_database_file(files, path);
-    if (backend::is_corruption(database.status())) database = backend::open_corrupt_lmdb_file(files, path);
-    const absl::Status read =
-        database.ok() ? (*database)->for_each(backend::Bucket::alarm, check_alarm) : database.status();
-    // A file that is missing or corrupt has no more alarms to show.
-    if (!read.ok() && !absl::IsNotFound(read) && !absl::IsFailedPrecondition(read) && !absl::IsDataLoss(read))
-      return true;
-  }
+  const std::string path = database_path.empty() ? config.backend_path() : database_path;
+  auto database = backend::open_corrupt_lmdb_file(files, path);
+  if (absl::IsFailedPrecondition(database.status()) && !backend::is_corruption(database.status()))
+    database = backend::open_database_file(files, path);  // etcd's, or one without checksums
+  const absl::Status read =
+      database.ok() ? (*database)->for_each(backend::Bucket::alarm, check_alarm) : database.status();
+  // A file that is missing or corrupt has no more alarms to show.
+  if (!read.ok() && !absl::IsNotFound(read) && !absl::IsFailedPrecondition(read) && !absl::IsDataLoss(read) &&
+      !backend::is_corruption(read))
+    return true;
   return has_alarm || files.exists(backend::divergence_path(config.backend_path())).value_or(true);
 }
 

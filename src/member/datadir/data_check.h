@@ -39,8 +39,10 @@ absl::Status check_log_matches(const StoredLog& log, Index consistent_index, con
 absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfig& config);
 
 // True if the database of the member `self` is known to differ from those of the others, by its marker or by a CORRUPT
-// alarm. Its checksums prove nothing then. Also true if an I/O error hides the answer.
-bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self);
+// alarm. Its checksums prove nothing then. Also true if an I/O error hides the answer. `database_path` is
+// DataCheck::backend_file, or empty for the usual path.
+bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self,
+                  const std::string& database_path = {});
 
 struct DataCheck {
   bool is_etcd = false;    // the database is in etcd's format, and startup would convert it

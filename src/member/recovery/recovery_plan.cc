@@ -372,7 +372,7 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const c
                     paths.wal_path(), paths.backend_path()));
   const auto lacks_entries = datadir::has_marker(environment.files, paths, datadir::Marker::lacks_entries);
   if (!lacks_entries.ok()) return lacks_entries.status();
-  const bool has_diverged = datadir::has_diverged(environment.files, paths, data->identity.node_id);
+  const bool has_diverged = datadir::has_diverged(environment.files, paths, data->identity.node_id, data->backend_file);
   return Survivor{paths, *std::move(data), open_backend, *lacks_entries, has_diverged};
 }
 

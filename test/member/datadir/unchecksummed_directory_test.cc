@@ -48,8 +48,8 @@ TEST_F(UnchecksummedDirectory, TheFileKeepsItsOldNameUntilItHasChecksums) {
 TEST_F(UnchecksummedDirectory, ItsCorruptAlarmCountsUnderEitherName) {
   for (const std::string& path : {config.backend_path(), config.interim_backend_path()}) {
     create(path);
-    EXPECT_TRUE(has_diverged(files, config, MemberId(7))) << path;
-    EXPECT_FALSE(has_diverged(files, config, MemberId(8))) << path;
+    EXPECT_TRUE(has_diverged(files, config, MemberId(7), path)) << path;
+    EXPECT_FALSE(has_diverged(files, config, MemberId(8), path)) << path;
   }
 }
 

@@ -535,7 +535,7 @@ absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& opti
   for (const char* suffix : {kDefragmentSuffix, kSuccessorSuffix})
     remove_file(files, options.path + suffix).IgnoreError();
   auto engine = open_or_create(options, files, process, log, guard);
-  if (!absl::IsFailedPrecondition(engine.status()) && !is_corruption(engine.status())) return engine;
+  if (!absl::IsFailedPrecondition(engine.status()) || is_corruption(engine.status())) return engine;
   ASSIGN_OR_RETURN(const auto old, open_unchecksummed_file(files, options.path));
   if (old == nullptr) return engine;
   RETURN_IF_ERROR(add_checksums(*old, options, files, process, log));

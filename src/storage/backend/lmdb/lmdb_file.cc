@@ -76,15 +76,15 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_file(env::FileSystem& files, 
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path) {
   auto file = open_file(files, path, lmdb::Needed::small_parts);
-  if (!absl::IsFailedPrecondition(file.status()) && !is_corruption(file.status())) return file;
+  if (!absl::IsFailedPrecondition(file.status()) || is_corruption(file.status())) return file;
   ASSIGN_OR_RETURN(auto old, open_unchecksummed_file(files, path));
   if (old == nullptr) return file;
   return old;
 }
 
 absl::StatusOr<bool> lacks_checksums(env::FileSystem& files, const std::string& path) {
-  ASSIGN_OR_RETURN(const auto old, open_unchecksummed_file(files, path));
-  return old != nullptr;
+  ASSIGN_OR_RETURN(const auto file, files.open(path, env::OpenMode::read));
+  return is_unchecksummed(*file);
 }
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path) {

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "backend/corruption.h"
+#include "backend/lmdb/unchecksummed_file.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/mutant.h"
@@ -128,7 +129,7 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
   };
   if (is_new(first) && is_new(second)) return FoundState{{.meta = first.value_or(MetaPage())}};
   const size_t newer = !first || (second && second->transaction > first->transaction) ? 1 : 0;
-  absl::Status failure;
+  absl::Status failure, refusal;
   size_t foreign = 0;
   for (const size_t slot : {newer, 1 - newer}) {
     const std::optional<MetaPage>&meta = metas.parsed[slot], &other = metas.parsed[1 - slot];
@@ -145,12 +146,16 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
     if (absl::IsFailedPrecondition(status)) {
       ++foreign;
       if (foreign == 2 || (other && other->main.root == kNoPage)) return status;
+      refusal = status;
       status = corrupt_page(slot, "leads to no list of buckets");
     }
     if (!is_corruption(status) || mutant("backend.no_older_meta_page")) return status;
     failure.Update(status);
   }
-  return failure;
+  if (refusal.ok()) return failure;
+  // A file without checksums needs only its newer state.
+  ASSIGN_OR_RETURN(const bool is_old, is_unchecksummed(file));
+  return is_old ? refusal : failure;
 }
 
 absl::StatusOr<FoundState> follow_meta_pages(env::File& file, const std::string& path, Needed needed) {

@@ -159,6 +159,13 @@ class UnchecksummedFile final : public DatabaseFile {
 
 }  // namespace
 
+absl::StatusOr<bool> is_unchecksummed(env::File& file) {
+  const auto found = find_plain_state(file);
+  if (absl::IsDataLoss(found.status())) return false;
+  RETURN_IF_ERROR(found.status());
+  return found->has_value();
+}
+
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_unchecksummed_file(env::FileSystem& files, const std::string& path) {
   ASSIGN_OR_RETURN(auto file, files.open(path, env::OpenMode::read));
   const auto found = find_plain_state(*file);

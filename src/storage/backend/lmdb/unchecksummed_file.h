@@ -10,8 +10,10 @@
 
 namespace holdfast::backend {
 
-// Returns null unless the file's newest state has this format and the other state has no trace of the current one, so
-// that a corrupt file with checksums is never taken for an old one.
+// True if the file's newest state has this format and the other state has no trace of the current one, so that a corrupt
+// file with checksums is never taken for an old one.
+absl::StatusOr<bool> is_unchecksummed(env::File& file);
+// Returns null unless is_unchecksummed().
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_unchecksummed_file(env::FileSystem& files, const std::string& path);
 
 // Copies the records into the empty `engine`, and reads them back. The index snapshot is left out; the store rebuilds it.
