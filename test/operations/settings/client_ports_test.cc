@@ -3,6 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "base/errors.h"
 #include "base/permanent_error.h"
 #include "os/posix_file_system.h"
 #include "settings/loaded_tls.h"
