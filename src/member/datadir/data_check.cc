@@ -231,8 +231,7 @@ bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, M
   const absl::Status read =
       database.ok() ? (*database)->for_each(backend::Bucket::alarm, check_alarm) : database.status();
   // A file that is missing or corrupt has no more alarms to show.
-  if (!read.ok() && !absl::IsNotFound(read) && !absl::IsFailedPrecondition(read) && !absl::IsDataLoss(read) &&
-      !backend::is_corruption(read))
+  if (!read.ok() && !absl::IsNotFound(read) && !absl::IsFailedPrecondition(read) && !backend::is_corruption(read))
     return true;
   return has_alarm || files.exists(backend::divergence_path(config.backend_path())).value_or(true);
 }
