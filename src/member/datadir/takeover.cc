@@ -231,6 +231,19 @@ absl::StatusOr<Index> interim_index(env::FileSystem& files, const cluster::Membe
   return consistent_index_of(**engine);
 }
 
+// Renames holdfast.lmdb to db, if it exists. `prepare` runs first, while no other process has either file open.
+absl::Status rename_interim(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                            absl::FunctionRef<absl::Status(const std::string& path)> prepare) {
+  const std::string interim = config.interim_backend_path();
+  if (const auto exists = environment.files.exists(interim); !exists.value_or(false)) return exists.status();
+  for (const std::string& path : {interim, config.backend_path()})
+    if (backend::is_in_use(environment.files, path))
+      return absl::UnavailableError(fmt::format("backend: {} is in use by another process", path));
+  RETURN_IF_ERROR(prepare(interim));
+  backend::remove_helper_files(environment.files, interim);
+  return env::rename_durably(environment.files, interim, config.backend_path());
+}
+
 }  // namespace
 
 absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
@@ -318,7 +331,7 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const c
   RETURN_IF_ERROR(files.remove_all(aside));
   if (!files.link(database, aside).ok()) RETURN_IF_ERROR(files.rename(database, aside));
   RETURN_IF_ERROR(files.sync_directory(config.snap_dir()));
-  RETURN_IF_ERROR(finish_conversion(environment, config, open_engine));
+  RETURN_IF_ERROR(rename_interim(environment, config, [](const std::string&) { return absl::OkStatus(); }));
   environment.logger.info(
       "converted an etcd data directory; its database is kept",
       {{"data-dir", config.data_dir}, {"kept-path", aside}, {"consistent-index", data->consistent}});
@@ -327,15 +340,10 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const c
 
 absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                const cluster::OpenEngine& open_engine) {
-  const std::string interim = config.interim_backend_path();
-  if (const auto exists = environment.files.exists(interim); !exists.value_or(false)) return exists.status();
-  for (const std::string& path : {interim, config.backend_path()})
-    if (backend::is_in_use(environment.files, path))
-      return absl::UnavailableError(fmt::format("backend: {} is in use by another process", path));
-  ASSIGN_OR_RETURN(const bool is_old, backend::lacks_checksums(environment.files, interim));
-  if (is_old) RETURN_IF_ERROR(open_engine(interim).status());
-  backend::remove_helper_files(environment.files, interim);
-  return env::rename_durably(environment.files, interim, config.backend_path());
+  return rename_interim(environment, config, [&](const std::string& path) -> absl::Status {
+    ASSIGN_OR_RETURN(const bool is_old, backend::lacks_checksums(environment.files, path));
+    return is_old ? open_engine(path).status() : absl::OkStatus();
+  });
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment,
