@@ -194,7 +194,9 @@ void BackupAccess::import(const std::string& into, bool skips_unreadable) {
         "The repository lacks objects of {}. Keep the old directories: once those objects are readable, you can "
         "import everything into an unused URL with --into.\n",
         fmt::join(imported.incomplete, ", "));
-  fmt::print("To let the cluster continue this backup, run `holdfastctl backup adopt`.\n");
+  fmt::print(
+      "To let the cluster continue this backup, make sure that its --backup-url names this repository, and run "
+      "`holdfastctl backup adopt`.\n");
 }
 
 absl::StatusOr<backup::Restored> BackupAccess::restore_temporarily(const backup::StoredTimeline& stored,

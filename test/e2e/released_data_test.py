@@ -154,7 +154,8 @@ def test_a_failed_conversion_is_predicted_and_changes_nothing(part):
         output = run(*command, fails=True, cwd=member.cluster.folder)
         assert "can't be repaired" in output and "the version that wrote it can't open it" in output
     assert "which is unchanged" in member.start_in_vain()
-    assert "which is unchanged" in run(harness.UTL, "defrag", f"--data-dir={data}", fails=True)
+    output = run(harness.UTL, "defrag", f"--data-dir={data}", fails=True)
+    assert "Adding checksums" in output and "which is unchanged" in output
     assert files_in(data) == before
 
 

@@ -65,6 +65,8 @@ absl::StatusOr<std::unique_ptr<env::File>> lock_log(const ToolEnvironment& tool,
 
 absl::StatusOr<std::unique_ptr<backend::Engine>> open_backend(const ToolEnvironment& tool, const DataDir& dir) {
   const auto open_engine = [&](const std::string& path) {
+    if (backend::lacks_checksums(tool.files, path).value_or(false))
+      tool.print("Adding checksums to {}. The version that wrote it can't use the result.\n", path);
     return backend::open_lmdb_engine({.path = path}, tool.files, tool.process, tool.log);
   };
   RETURN_IF_ERROR(datadir::finish_conversion(tool.wal_environment(), dir.paths(), open_engine));
