@@ -1,5 +1,6 @@
 // Hostile clients: memory stays bounded and other connections are served.
 #include <gtest/gtest.h>
+#include <nghttp2/nghttp2.h>
 
 #include "grpc/grpc_wire.h"
 #include "test/foundation/limits/action_counter.h"
@@ -102,7 +103,9 @@ TEST_F(AbuseTest, HpackBomb) {
   RawSocket raw(server.listener->port());
   raw.send(hello() +
            h2_frame(1, 4, 1, h2_request_block("/test.Echo/Unary") + large_field() + std::string(8000, '\xbe')));
-  const std::string reset = h2_frame(3, 0, 1, "\0\0\0\6"sv);  // FRAME_SIZE_ERROR
+  // Our code is FRAME_SIZE_ERROR. nghttp2 1.72 enforces the announced limit first, with PROTOCOL_ERROR.
+  const bool is_ours = nghttp2_version(0x014800) == nullptr;
+  const std::string reset = h2_frame(3, 0, 1, is_ours ? "\0\0\0\6"sv : "\0\0\0\1"sv);
   EXPECT_NE(raw.read_until(reset).find(reset), std::string::npos);
   EXPECT_LT(stats().request_bytes_held, 100'000u);
   expect_neighbour_served();
