@@ -49,7 +49,7 @@ class ConnectGuide(unittest.TestCase):
 
     def test_java(self):
         java = harness.require_current("java").resolve()
-        harness.require(java_jetcd_test.fetch(java), "jetcd can't be fetched from Maven Central")
+        harness.require(java_jetcd_test.fetch(), "jetcd can't be fetched from Maven Central")
         shutil.copytree(f"{java_jetcd_test.FOLDER}/jars", self.directory / "jars")
         subprocess.run([java.with_name("javac"), "-J-XX:TieredStopAtLevel=1", "-cp", self.directory / "jars/*",
                         self.save("java", "Hello.java")], check=True)

@@ -15,6 +15,7 @@ from authority import Authority  # noqa: E402
 os.environ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
 try:
     import etcd3
+    import grpc
 except ImportError:
     etcd3 = None
 
@@ -214,6 +215,8 @@ class Restart(unittest.TestCase):
         with self.assertRaises(etcd3.exceptions.ConnectionFailedError):
             next(events)
         server.start()
+        # gRPC shares connections within a process, so a new client would also fail until the next attempt to reconnect.
+        grpc.channel_ready_future(client.channel).result(timeout=30)
         other = etcd3.client(host="127.0.0.1", port=server.client_port)
         self.addCleanup(other.close)
         for i in range(5):
