@@ -1,4 +1,4 @@
-// An error for an operator can carry advice on what to do next. The command-line tools print it below the message.
+// These functions attach advice for the operator to an absl::Status, and read it. The tools print it below the error.
 #pragma once
 
 #include <string>

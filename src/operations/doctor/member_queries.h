@@ -1,4 +1,4 @@
-// MemberQueries are the calls with which a tool examines single members. They block, and change nothing.
+// MemberQueries is the interface for the read-only requests that diagnostics send to one member. Its methods block.
 #pragma once
 
 #include <map>

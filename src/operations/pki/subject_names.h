@@ -1,4 +1,4 @@
-// These functions check the names and hosts for which certificates are issued. Pure. Errors are InvalidArgument.
+// These functions validate the subject names and host names of new certificates. Pure. Errors are InvalidArgument.
 #pragma once
 
 #include <string>
