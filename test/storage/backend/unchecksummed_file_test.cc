@@ -104,6 +104,19 @@ TEST_F(UnchecksummedFileTest, OnlyTheNewestStateMustBeReadable) {
   EXPECT_EQ(read(), records);
 }
 
+TEST_F(UnchecksummedFileTest, AFileWhoseStatesMayBeSwappedIsKept) {
+  constexpr size_t kTransactionAt = lmdb::MetaPage::kBytes - 8;
+  const std::string old = create(records);
+  for (const size_t page : {size_t{0}, size_t{kPage}}) {
+    std::string damaged = old;
+    damaged[page + kTransactionAt + 1] ^= 0x10;
+    ASSERT_GT(metas_of(damaged).back().transaction, metas_of(old).back().transaction);
+    replace(damaged);
+    EXPECT_FALSE(open(files).ok());
+    EXPECT_TRUE(bytes() == damaged);
+  }
+}
+
 TEST_F(UnchecksummedFileTest, AnOlderStateWithTheCurrentNamesRulesOutTheOldFormat) {
   create(records);
   ASSERT_EQ(open(files), absl::OkStatus());

@@ -45,7 +45,7 @@ absl::StatusOr<std::optional<PlainState>> read_plain_state(env::File& file, cons
   return state;
 }
 
-// Returns the newer of the file's two states. Without checksums, the older one can't stand in for it.
+// Returns the newer of the file's two states, if it is intact and old. Without checksums, the older one can't stand in for it.
 absl::StatusOr<std::optional<PlainState>> find_plain_state(env::File& file) {
   std::array<lmdb::MetaPage, lmdb::kMetaPages> metas = {};
   for (uint64_t slot = 0; slot < lmdb::kMetaPages; ++slot) {
@@ -57,10 +57,14 @@ absl::StatusOr<std::optional<PlainState>> find_plain_state(env::File& file) {
   }
   std::ranges::sort(metas, {}, &lmdb::MetaPage::transaction);
   const auto& [older, newer] = metas;
+  if (older.transaction + 1 != newer.transaction)
+    return std::nullopt;  // one number is corrupt, so the order is unknown
   const auto superseded = read_plain_state(file, older);
   if (!absl::IsDataLoss(superseded.status())) RETURN_IF_ERROR(superseded.status());
-  if (superseded.ok() ? !superseded->has_value() : older.transaction + 1 != newer.transaction) return std::nullopt;
-  return read_plain_state(file, newer);
+  if (superseded.ok() && !superseded->has_value()) return std::nullopt;
+  auto state = read_plain_state(file, newer);
+  if (absl::IsDataLoss(state.status())) return std::nullopt;
+  return state;
 }
 
 // Merges a bucket's own tree with its entries in the tree of long keys.
@@ -160,18 +164,13 @@ class UnchecksummedFile final : public DatabaseFile {
 }  // namespace
 
 absl::StatusOr<bool> is_unchecksummed(env::File& file) {
-  const auto found = find_plain_state(file);
-  if (absl::IsDataLoss(found.status())) return false;
-  RETURN_IF_ERROR(found.status());
-  return found->has_value();
+  ASSIGN_OR_RETURN(const std::optional<PlainState> state, find_plain_state(file));
+  return state.has_value();
 }
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_unchecksummed_file(env::FileSystem& files, const std::string& path) {
   ASSIGN_OR_RETURN(auto file, files.open(path, env::OpenMode::read));
-  const auto found = find_plain_state(*file);
-  if (absl::IsDataLoss(found.status())) return nullptr;
-  RETURN_IF_ERROR(found.status());
-  const std::optional<PlainState>& state = *found;
+  ASSIGN_OR_RETURN(const std::optional<PlainState> state, find_plain_state(*file));
   if (!state) return nullptr;
   return std::make_unique<UnchecksummedFile>(std::move(file), *state, path);
 }
