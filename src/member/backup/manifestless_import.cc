@@ -115,10 +115,16 @@ class TimelineCopy {
     return written_.insert(object.name).second;
   }
 
-  // A restore finds the objects by a listing.
+  // A restore finds the objects by a listing, so it may also choose one that an interrupted import has left.
   absl::Status finish() {
     ASSIGN_OR_RETURN(const Objects objects, list());
-    for (const ObjectInfo& each : objects) written_.erase(each.name);
+    for (const ObjectInfo& each : objects) {
+      if (written_.erase(each.name) != 0) continue;
+      const absl::Status status = read_back(import_.target, keys_, each.name);
+      if (absl::IsDataLoss(status))
+        return failed_precondition(fmt::format("{}. Delete that object, and run the import again", message(status)));
+      RETURN_IF_ERROR(status);
+    }
     if (written_.empty()) return absl::OkStatus();
     return failed_precondition(fmt::format("the store doesn't list {} after it was written", *written_.begin()));
   }

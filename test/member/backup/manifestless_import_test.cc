@@ -137,6 +137,29 @@ TEST_F(ManifestlessImport, AnInterruptionAtAnyRequestLosesNothingAndIsContinued)
   }
 }
 
+TEST_F(ManifestlessImport, ACorruptCopyThatCannotBeDeletedStopsTheImport) {
+  begin_history(0xa, 10, 1);
+  add_entry(20);
+  std::string corrupt;
+  store_.change = [&](const std::function<void()>& request) {
+    const sim::MemoryStore::Objects before = objects_;
+    request();
+    if (objects_.size() < before.size()) {
+      objects_ = before;
+      return absl::PermissionDeniedError("locked");
+    }
+    for (auto& [name, bytes] : objects_)
+      if (corrupt.empty() && !before.contains(name) && !name.contains("manifest/")) corrupt = name, bytes.back() ^= 1;
+    return absl::OkStatus();
+  };
+  ASSERT_FALSE(run().ok());
+  const absl::Status status = run();
+  EXPECT_TRUE(message(status).contains(corrupt) && needs_import()) << status;
+  objects_.erase(corrupt);
+  ASSERT_EQ(run(), absl::OkStatus());
+  EXPECT_EQ(ranges(), "*[1@10-2@20 faults=0]");
+}
+
 TEST_F(ManifestlessImport, NoFlippedBitIsImported) {
   for (const char* key : {"", "old key"}) {
     objects_.clear();
