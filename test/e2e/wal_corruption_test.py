@@ -146,7 +146,7 @@ class WalCorruption(WalCase):
             self.check(member, False, "no other member.*holdfastutl recover")
             self.assertIn(f"holdfastutl recover {member.data_dir}", member.start_in_vain())
             before = digests(member.data_dir + "/member/wal")
-            self.expect(1, "Nothing was changed", harness.UTL, "migrate", "--data-dir", member.data_dir)
+            self.expect(1, "Nothing was migrated", harness.UTL, "migrate", "--data-dir", member.data_dir)
             self.assertEqual(digests(member.data_dir + "/member/wal"), before)
             self.recover(1, loss + ".*--drop-damaged", [member])
             self.recover(0, loss, [member], "--drop-damaged", keys=5)

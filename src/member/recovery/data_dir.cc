@@ -313,10 +313,10 @@ absl::Status check_may_vote(env::FileSystem& files, const cluster::MemberConfig&
     const absl::StatusOr<bool> is_set = datadir::has_marker(files, paths, marker);
     RETURN_IF_ERROR(is_set.status());
     if (*is_set)
-      return failed_precondition(
-          fmt::format("this member {} ({}), and etcd would let it vote. Nothing was changed. Replace the member or, if "
-                      "the cluster has lost its quorum, rebuild it with `holdfastutl recover`",
-                      problem, datadir::marker_path(paths, marker)));
+      return failed_precondition(fmt::format(
+          "this member {} ({}), and etcd would let it vote. Nothing was migrated. Replace the member or, if "
+          "the cluster has lost its quorum, rebuild it with `holdfastutl recover`",
+          problem, datadir::marker_path(paths, marker)));
   }
   return absl::OkStatus();
 }
@@ -365,7 +365,7 @@ absl::Status migrate_to_etcd(const ToolEnvironment& tool, const DataDir& dir, co
     if (const absl::Status log = datadir::check_log_intact(tool.files, dir.paths()); !log.ok())
       return make_status(
           log.code(),
-          fmt::format("{}. Nothing was changed. `holdfastutl check {}` says whether a start repairs the WAL",
+          fmt::format("{}. Nothing was migrated. `holdfastutl check {}` says whether a start repairs the WAL",
                       message(log), dir.path));
   const StoredState stored = read_stored_state(*database->engine);
   const membership::Version version = target->value_or(stored.version);
@@ -374,10 +374,11 @@ absl::Status migrate_to_etcd(const ToolEnvironment& tool, const DataDir& dir, co
   if (is_etcd && stored.at.term == Term(0) && !options.force)
     return failed_precondition("the database is older than etcd 3.5: start etcd 3.5 or Holdfast on it first");
   if (!is_etcd && *target && version < stored.cluster && !options.force)
-    return failed_precondition(fmt::format(
-        "etcd {0} wouldn't start there, because the cluster's version is {1}. Nothing was changed. Lower it first with "
-        "`holdfastctl downgrade enable`, one minor version at a time",
-        version.major_minor(), stored.cluster.major_minor()));
+    return failed_precondition(
+        fmt::format("etcd {0} wouldn't start there, because the cluster's version is {1}. Nothing was migrated. Lower "
+                    "it first with "
+                    "`holdfastctl downgrade enable`, one minor version at a time",
+                    version.major_minor(), stored.cluster.major_minor()));
   absl::Status status;
   if (is_etcd && version < stored.version) status = prepare_etcd_downgrade(tool, dir, *database);
   if (status.ok() && changes) status = set_storage_version(*database->engine, version);
