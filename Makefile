@@ -96,7 +96,7 @@ image:
 	@tools/release --only=image --output=build build/$(preset)
 
 demo:
-	@echo 'Using an unoptimized development build; the first run takes about 3 minutes on two cores. `make build` optimizes.'
+	@echo 'Using an unoptimized development build; the first run takes about 4 minutes on two cores. `make build` optimizes.'
 	@tools/install-deps build dev demo
 	@tools/build dev holdfast holdfastctl
 	@tools/demo
