@@ -1,7 +1,7 @@
 holdfast_library(base
-  SOURCES check.cc crc32c.cc errors.cc invariants.cc log.cc pieces.cc random.cc shared_bytes.cc text.cc thresholds.cc
-          url.cc wire.cc
-  PACKAGES absl::function_ref absl::status absl::statusor absl::strings)
+  SOURCES check.cc crc32c.cc decode_text.cc errors.cc invariants.cc log.cc pieces.cc quantities.cc random.cc
+          shared_bytes.cc text.cc thresholds.cc url.cc wire.cc
+  PACKAGES absl::function_ref absl::status absl::statusor absl::strings absl::time)
 # Binaries that survive a failed CHECK define check_failed() themselves.
 set_source_files_properties(check.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 

@@ -96,6 +96,11 @@ std::string Url::text() const {
   return fmt::format("{}:{}{}{}", scheme, is_opaque ? "" : "//", host, path);
 }
 
+std::string Url::socket_path() const {
+  const bool is_opaque = host.empty() && !path.starts_with('/');  // Go doesn't decode "unix:name"
+  return is_opaque ? path : percent_decode(host + path);
+}
+
 std::string Url::hostname() const {
   const auto parts = split_host_port(host);
   std::string name = parts.ok() ? parts->host : host;
@@ -138,7 +143,9 @@ Url split_url(std::string_view text) {
   return url;
 }
 
-absl::StatusOr<Url> parse_member_url(std::string_view text) {
+namespace {
+
+absl::StatusOr<Url> parse_like_etcd(std::string_view text) {
   if (std::ranges::any_of(text, absl::ascii_iscntrl))
     return parse_failure(text, "net/url: invalid control character in URL");
   RETURN_IF_ERROR(check_scheme(text));
@@ -152,6 +159,46 @@ absl::StatusOr<Url> parse_member_url(std::string_view text) {
     return invalid_argument(fmt::format("URL must not contain a path: {}", text));
   RETURN_IF_ERROR(check_characters(url, text));
   return url;
+}
+
+// etcd's errors repeat the URL, and parts of it.
+absl::Status without_secrets(const absl::Status& error, std::string_view text) {
+  const std::string shown = without_url_secrets(text);
+  if (shown == text) return error;
+  return invalid_argument(
+      fmt::format("invalid URL {}: expected scheme://host:port, without a user or parameters", go_quote(shown)));
+}
+
+}  // namespace
+
+absl::StatusOr<Url> parse_member_url(std::string_view text) {
+  absl::StatusOr<Url> url = parse_like_etcd(text);
+  if (!url.ok()) return without_secrets(url.status(), text);
+  return url;
+}
+
+// A password may contain any character unescaped, even '/', ',' and '?', so this hides too much rather than too little.
+std::string without_url_secrets(std::string_view text) {
+  constexpr std::string_view kHidden = "(secret)", kSeparator = "://";
+  std::string shown;
+  for (bool has_scheme = false;; has_scheme = true) {
+    const std::string_view part = text.substr(0, text.find(kSeparator));
+    text.remove_prefix(part.size());
+    const size_t parameters = has_scheme ? part.find_first_of("?#&;") : std::string_view::npos, at = part.rfind('@');
+    const bool may_have_user =
+        has_scheme ? !part.starts_with('/') && !shown.ends_with("unix://") && !shown.ends_with("unixs://")
+                   : part.find(':') < std::min(at, part.find('/')) && !part.starts_with("unix");
+    const bool has_user = may_have_user && at != std::string_view::npos;
+    if (has_user && parameters < at) return shown.append(kHidden);
+    const size_t begin = has_user ? at : 0;
+    if (has_user) shown += kHidden;
+    if (parameters != std::string_view::npos)
+      return shown.append(part.substr(begin, parameters + 1 - begin)).append(kHidden);
+    shown += part.substr(begin);
+    if (text.empty()) return shown;
+    shown += kSeparator;
+    text.remove_prefix(kSeparator.size());
+  }
 }
 
 std::string percent_decode(std::string_view text) {
@@ -204,11 +251,12 @@ bool is_loopback_host(std::string_view host) {
 }
 
 absl::StatusOr<std::vector<Url>> parse_urls(std::string_view list) {
+  const std::string_view whole = list;
   std::vector<Url> urls;
   while (true) {
     const size_t comma = list.find(',');
-    auto url = parse_member_url(trim(list.substr(0, comma)));
-    if (!url.ok()) return url.status();
+    auto url = parse_like_etcd(trim(list.substr(0, comma)));
+    if (!url.ok()) return without_secrets(url.status(), whole);
     urls.push_back(*std::move(url));
     if (comma == std::string_view::npos) break;
     list.remove_prefix(comma + 1);

@@ -23,8 +23,8 @@ struct Url {
   bool is_unix() const { return scheme == "unix" || scheme == "unixs"; }
   bool is_http() const { return scheme == "http" || scheme == "https"; }
   bool is_tls() const { return scheme == "https" || scheme == "unixs"; }
-  // The path of a Unix socket: host and path joined, as in etcd (TLS-09).
-  std::string socket_path() const { return host + path; }
+  // The path of a Unix socket: host and path joined and decoded, as in etcd (TLS-09).
+  std::string socket_path() const;
   // The host as a resolver expects it: "[fe80::1%25eth0]:2380" gives "fe80::1%eth0".
   std::string hostname() const;
   std::string port() const;  // empty if there is none
@@ -37,12 +37,16 @@ struct Url {
 // Splits a URL without validating it. Also accepts "host", "host:port" and "unix:path".
 Url split_url(std::string_view text);
 
-// Parses a member's peer or client URL: http[s]://host:port or a Unix socket. Errors: InvalidArgument (etcd's text).
+// Parses a member's peer or client URL: http[s]://host:port or a Unix socket. Errors: InvalidArgument (etcd's text,
+// unless that would repeat a secret).
 // It rejects every URL that Go can't parse, because an etcd member that applies such a URL exits, and can't restart.
 absl::StatusOr<Url> parse_member_url(std::string_view text);
 
 // Decodes escapes such as "%20". Malformed escapes stay as they are.
 std::string percent_decode(std::string_view text);
+
+// Replaces the user, the password and the parameters of each URL in `text` with "(secret)". The URLs needn't be valid.
+std::string without_url_secrets(std::string_view text);
 
 struct HostPort {
   std::string host;

@@ -48,6 +48,9 @@ absl::StatusOr<std::string> read_file(FileSystem& fs, const std::string& path, u
   if (*size > limit_bytes)
     return absl::ResourceExhaustedError(
         fmt::format("read {}: {} bytes are more than the limit of {}", path, *size, limit_bytes));
+  // A pipe has the size 0, and must not pass for an empty file.
+  if (char byte = 0; *size == 0 && absl::IsUnknown((*file)->read_at(0, &byte, 1).status()))
+    return absl::UnknownError(fmt::format("read {}: it must be a regular file, not a pipe", path));
   std::string content(*size, '\0');
   auto n = (*file)->read_at(0, content.data(), content.size());
   if (!n.ok()) return n.status();

@@ -13,9 +13,9 @@ target_include_directories(holdfast-client SYSTEM INTERFACE ${CMAKE_CURRENT_BINA
 
 # What it needs from the system, as CMake targets and as modules of pkg-config.
 target_link_libraries(holdfast-client
-  INTERFACE absl::cord absl::flat_hash_map absl::status absl::statusor absl::strings PkgConfig::CARES PkgConfig::NGHTTP2
-            OpenSSL::SSL OpenSSL::Crypto protobuf::libprotobuf ZLIB::ZLIB resolv Threads::Threads)
-set(modules "absl_cord absl_flat_hash_map absl_status absl_statusor absl_strings libcares libnghttp2 openssl protobuf zlib")
+  INTERFACE absl::cord absl::flat_hash_map absl::status absl::statusor absl::strings absl::time PkgConfig::CARES
+            PkgConfig::NGHTTP2 OpenSSL::SSL OpenSSL::Crypto protobuf::libprotobuf ZLIB::ZLIB resolv Threads::Threads)
+set(modules "absl_cord absl_flat_hash_map absl_status absl_statusor absl_strings absl_time libcares libnghttp2 openssl protobuf zlib")
 if(NOT HOLDFAST_COMPILE_FMT)
   target_link_libraries(holdfast-client INTERFACE $<LINK_ONLY:fmt::fmt>)
   string(APPEND modules " fmt")

@@ -66,5 +66,22 @@ TEST(Urls, AreSplitWithOrWithoutScheme) {
     EXPECT_EQ(split_url(text).port_number(80), std::nullopt) << text;
 }
 
+TEST(Urls, SocketPathsAreDecodedAsByGo) {  // TLS-09
+  EXPECT_EQ(split_url("unix:///my%20store/a").socket_path(), "/my store/a");
+  EXPECT_EQ(split_url("unix:///my%20store/a").text(), "unix:///my%20store/a");
+  EXPECT_EQ(split_url("unix:a%20b").socket_path(), "a%20b");
+}
+
+TEST(Urls, LoseTheirSecrets) {
+  EXPECT_EQ(without_url_secrets("a=http://u:p/,@x@h:1,b=https://t@i:2"),
+            "a=http://(secret)@h:1,b=https://(secret)@i:2");
+  EXPECT_EQ(without_url_secrets("s3://b/p?endpoint=http://u:p@h&key=s"), "s3://b/p?(secret)");
+  EXPECT_EQ(without_url_secrets("s3://b?key=s@s"), "s3://(secret)");
+  EXPECT_EQ(without_url_secrets("u:p@h:1"), "(secret)@h:1");
+  for (const char* text :
+       {"http://[::1]:1,h:2", "unix:///run/user@1/s", "unix://@s", "unix:@s", "1-ab@2027-01-02T10:00Z", ""})
+    EXPECT_EQ(without_url_secrets(text), text);
+}
+
 }  // namespace
 }  // namespace holdfast
