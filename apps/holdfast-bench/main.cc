@@ -8,6 +8,7 @@
 #include "apps/holdfast-bench/watch.h"
 #include "base/errors.h"
 #include "config/build_info.h"
+#include "config/secrets.h"
 #include "fmt/format.h"
 #include "os/crash_report.h"
 #include "os/posix_file_system.h"
@@ -41,7 +42,7 @@ int main(int argc, char** argv) {
     fmt::print("{}", config::tool_version_text("holdfast-bench"));
     return 0;
   }
-  auto line = bench::parse(std::vector<std::string>(argv + 1, argv + argc));
+  auto line = bench::parse(config::take_arguments(argc, argv));
   if (!line.ok()) {
     fmt::print(stderr, "holdfast-bench: {}\nSee holdfast-bench --help.\n", message(line.status()));
     return 2;

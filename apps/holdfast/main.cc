@@ -3,6 +3,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <csignal>
 #include <cstdio>
@@ -25,6 +26,7 @@
 #include "config/build_info.h"
 #include "config/command_line.h"
 #include "config/library_versions.h"
+#include "config/secrets.h"
 #include "env/file_system.h"
 #include "fmt/format.h"
 #include "os/crash_report.h"
@@ -58,6 +60,13 @@ std::vector<std::pair<std::string, std::string>> environment() {
     if (equals != std::string_view::npos) variables.emplace_back(text.substr(0, equals), text.substr(equals + 1));
   }
   return variables;
+}
+
+// A restart needs the arguments with their secrets. They are never freed, because a signal may come during the exit.
+char** copy_of_arguments(int argc, char** argv) {
+  char** const copy = new char*[argc + 1]{};
+  std::transform(argv, argv + argc, copy, strdup);
+  return copy;
 }
 
 os::LogDestinations log_destinations(const config::ServerConfig& config) {
@@ -200,12 +209,12 @@ int main(int argc, char** argv) {
   using namespace holdfast;
   cli::open_standard_descriptors();
   os::report_crashes();
-  app::prepare_restart(argv);
+  app::prepare_restart(app::copy_of_arguments(argc, argv));
+  std::vector<std::string> arguments = config::take_arguments(argc, argv);
   app::ignore_signals();
   app::raise_descriptor_limit();
   app::raise_thread_stack_size();
   app::adapt_to_sandbox();
-  std::vector<std::string> arguments(argv + 1, argv + argc);
   if (arguments.size() == 1 && arguments[0] == "--libraries") {
     std::fputs(config::library_versions_text(), stdout);
     return 0;

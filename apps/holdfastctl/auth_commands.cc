@@ -1,12 +1,10 @@
-#include <iostream>
 #include <memory>
-#include <sstream>
 
 #include "absl/strings/ascii.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "auth/password.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "cli/standard_input.h"
 #include "fmt/format.h"
 #include "kv_syntax/kv_requests.h"
 #include "os/posix_file_system.h"
@@ -21,13 +19,15 @@ void refuse_unless(bool condition, const char* error) {
   if (!condition) refuse_arguments(error);
 }
 
-pb::AuthenticateRequest read_root_login(const std::string& path) {
+pb::AuthenticateRequest read_root_login(CommandContext& session, const std::string& path) {
   os::PosixFileSystem files;
-  const absl::StatusOr<std::string> password = auth::read_password_file(files, path);
+  const auto password = config::read_password_file(files, path);
   if (!password.ok()) throw cli::Exit{cli::kExitError, std::string(message(password.status())), ""};
   pb::AuthenticateRequest login;
   login.set_name(kRoot);
-  login.set_password(*password);
+  client::Options as_root = session.client_options();
+  as_root.user = kRoot;
+  login.set_password(working_password(std::move(as_root), *password, session.options().command_timeout));
   return login;
 }
 
@@ -66,7 +66,7 @@ void report_earlier_users(CommandContext& session, const pb::AuthenticateRequest
 // The root user must exist, or have a password file. Its role is created if necessary.
 void enable(CommandContext& session, const std::string& password_file, const cli::Arguments& arguments) {
   refuse_unless(arguments.empty(), "auth enable command does not accept any arguments");
-  const auto login = password_file.empty() ? std::nullopt : std::optional(read_root_login(password_file));
+  const auto login = password_file.empty() ? std::nullopt : std::optional(read_root_login(session, password_file));
   if (login && !prepare_root(session, *login)) return write("Authentication Enabled\n");
   client::Client& client = session.client();
   absl::Status enabled = client.call(pb::AuthEnableRequest(), session.short_call()).status();
@@ -101,7 +101,7 @@ void show_status(CommandContext& session, const cli::Arguments& arguments) {
 
 struct UserOptions {
   bool interactive = true;
-  std::string password;
+  std::string password, password_file;
   bool no_password = false;
   bool detail = false;
 };
@@ -115,11 +115,9 @@ std::string prompt_new_password(const std::string& user) {
 }
 
 std::string new_password(const UserOptions& options, const std::string& user) {
+  if (!options.password_file.empty()) return read_secret(options.password_file).text;
   if (options.interactive) return prompt_new_password(user);
-  std::string line, password;
-  std::getline(std::cin, line);
-  std::istringstream(line) >> password;  // the first word, which may be missing
-  return password;
+  return cli::read_password_line().value_or(config::WrittenPassword()).text;
 }
 
 // An unset variable in `user add root:$PASSWORD` would open the cluster to everybody.
@@ -135,10 +133,12 @@ void add_user(CommandContext& session, const UserOptions& options, const cli::Ar
   request.set_name(arguments[0]);
   request.mutable_options()->set_no_password(options.no_password);
   const size_t colon = arguments[0].find(':');
+  refuse_unless(options.password_file.empty() || (options.password.empty() && !options.no_password),
+                "--new-user-password-file can't be combined with --new-user-password or --no-password");
   if (!options.no_password) {
     if (!options.password.empty()) {
       request.set_password(options.password);
-    } else if (colon != std::string::npos) {
+    } else if (colon != std::string::npos && options.password_file.empty()) {
       request.set_name(arguments[0].substr(0, colon));
       request.set_password(arguments[0].substr(colon + 1));
       refuse_unless(colon > 0, "empty user name is not allowed");
@@ -361,6 +361,7 @@ cli::Command user_command(CommandContext& session) {
   const auto options = std::make_shared<UserOptions>();  // shared by the flags and the functions
   const cli::Flag interactive("interactive", &options->interactive,
                               "ask for the password on the terminal; if false, read it from standard input");
+  const cli::Flag password_file("new-user-password-file", &options->password_file, "read the new password from `FILE`");
   cli::Command command;
   command.usage = "user <subcommand>";
   command.summary = "Manage users";
@@ -369,6 +370,7 @@ cli::Command user_command(CommandContext& session) {
       {.usage = "add <user name or user:password> [options]",
        .summary = "Add a user",
        .flags = {interactive,
+                 password_file,
                  {"new-user-password", &options->password, "password of the new user"},
                  {"no-password", &options->no_password, "create a user who can log in only with a certificate"}},
        .run = [&session, options](const cli::Arguments& arguments) { add_user(session, *options, arguments); }},
@@ -386,7 +388,7 @@ cli::Command user_command(CommandContext& session) {
        .run = [&session](const cli::Arguments& arguments) { show_users(session, arguments); }},
       {.usage = "passwd <user name> [options]",
        .summary = "Change the password of a user",
-       .flags = {interactive},
+       .flags = {interactive, password_file},
        .run = [&session, options](const cli::Arguments& arguments) { change_password(session, *options, arguments); },
        .complete = complete_user(session, false)},
       {.usage = "grant-role <user name> <role name>",

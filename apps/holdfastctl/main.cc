@@ -4,10 +4,12 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/ctl_examples.h"
 #include "apps/holdfastctl/session.h"
+#include "config/secrets.h"
 #include "os/crash_report.h"
 
 int main(int argc, char** argv) {
   using namespace holdfast;
+  const cli::Arguments command_line = config::take_arguments(argc, argv);
   os::report_crashes();
   const std::string path = argv[0];
   ctl::CommandContext session(path.substr(path.rfind('/') + 1));
@@ -41,5 +43,5 @@ int main(int argc, char** argv) {
     };
   }
   session.set_flags(cli::flags_of({&root}));
-  return cli::run(program, {argv + 1, argv + argc});
+  return cli::run(program, command_line);
 }

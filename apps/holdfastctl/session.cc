@@ -9,6 +9,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <fstream>
 #include <random>
 
 #include "absl/strings/ascii.h"
@@ -16,6 +17,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "base/url.h"
+#include "cli/standard_input.h"
 #include "client/client.h"
 #include "doctor/diagnosis.h"
 #include "fmt/format.h"
@@ -134,6 +136,36 @@ class HiddenInput {
   const bool is_terminal_;
 };
 
+// Separates the password from the user, if it is given there.
+config::WrittenPassword take_password(GlobalOptions& options) {
+  if (!options.password_file.empty()) return read_secret(options.password_file);
+  if (options.password.empty()) {
+    const size_t colon = options.user.find(':');
+    if (colon == std::string::npos) return prompt_written_password("Password: ");
+    options.password = options.user.substr(colon + 1);
+    options.user.resize(colon);
+  }
+  // An argument counts as it is. But "$(cat FILE)" keeps a byte order mark and blanks that a password set from FILE lacks,
+  // so the cleaned form is the fallback here.
+  const auto cleaned = config::WrittenPassword::parse(options.password);
+  return {options.password, cleaned.ok() && !cleaned->text.empty() ? cleaned->text : options.password};
+}
+
+void read_login(GlobalOptions& options, client::Options connection) {
+  const auto refuse_if = [](bool condition, const char* error) {
+    if (condition) throw cli::Exit{cli::kExitBadArguments, error, ""};
+  };
+  refuse_if(!options.token_file.empty() && !options.token.empty(),
+            "set either --auth-jwt-token or --auth-jwt-token-file");
+  refuse_if(!options.password_file.empty() && !options.password.empty(), "set either --password or --password-file");
+  refuse_if(!options.password_file.empty() && options.user.empty(), "--password-file needs --user");
+  if (!options.token_file.empty()) options.token = trim(read_secret(options.token_file).text);
+  if (!options.token.empty() || options.user.empty()) return;
+  const config::WrittenPassword password = take_password(options);
+  connection.user = options.user;
+  options.password = working_password(std::move(connection), password, options.command_timeout);
+}
+
 }  // namespace
 
 std::string variable_for(const std::string& flag) {
@@ -154,8 +186,8 @@ std::vector<cli::Flag> CommandContext::global_flags() {
       {"command-timeout", &o.command_timeout, "timeout for short-running commands"},
       {"keepalive-time", &o.keep_alive_time, "interval between keepalive pings"},
       {"keepalive-timeout", &o.keep_alive_timeout, "how long to wait for a ping to be acknowledged"},
-      {"max-request-bytes", &o.request_bytes_max, "maximum request size; 0 means 2 MiB"},
-      {"max-recv-bytes", &o.response_bytes_max, "maximum response size; 0 means 2 GiB"},
+      {"max-request-bytes", &o.request_bytes_max, "maximum request size in `BYTES`; 0 means 2 MiB"},
+      {"max-recv-bytes", &o.response_bytes_max, "maximum response size in `BYTES`; 0 means 2 GiB"},
       {"insecure-transport", &o.insecure_transport, "connect without TLS if no certificate is given"},
       {"insecure-discovery", &o.insecure_discovery, "accept SRV records of endpoints without TLS"},
       {"insecure-skip-tls-verify", &o.skip_verification, "don't verify the server's certificate; only for tests"},
@@ -164,7 +196,9 @@ std::vector<cli::Flag> CommandContext::global_flags() {
       {"cacert", &o.ca, "CA `FILE` for verifying server certificates"},
       {"user", &o.user, "`NAME[:PASSWORD]` to log in with; prompts if the password is omitted"},
       {"password", &o.password, "password for --user"},
+      {"password-file", &o.password_file, "`FILE` with the password for --user"},
       {"auth-jwt-token", &o.token, "JWT to authenticate with, instead of --user"},
+      {"auth-jwt-token-file", &o.token_file, "`FILE` with the JWT for --auth-jwt-token"},
       {"discovery-srv", &o.discovery_domain, "discover the endpoints from the DNS SRV records of this `DOMAIN`", 'd'},
       {"discovery-srv-name", &o.discovery_service, "service name suffix for --discovery-srv"},
   };
@@ -218,17 +252,11 @@ bool CommandContext::is_set(std::string_view flag) {
 }
 
 void CommandContext::login(client::Options& to) {
-  if (!options_.token.empty()) {
-    to.token = options_.token;
-    return;
-  }
-  to.user = options_.user;
-  to.password = options_.password;
-  if (to.user.empty() || !to.password.empty()) return;
-  const size_t colon = to.user.find(':');
-  // The password is kept, so that a second client doesn't prompt again.
-  options_.password = colon == std::string::npos ? prompt_password("Password: ") : to.user.substr(colon + 1);
-  options_.user = to.user.substr(0, colon);
+  // The result is kept, so that a second client doesn't prompt again.
+  if (!has_login_) read_login(options_, to);
+  has_login_ = true;
+  to.token = options_.token;
+  if (!to.token.empty()) return;
   to.user = options_.user;
   to.password = options_.password;
 }
@@ -244,13 +272,13 @@ client::Options CommandContext::client_options() {
                                 .server_name = o.insecure_discovery ? "" : o.discovery_domain,
                                 .verify_server = !o.skip_verification};
   }
-  login(to);
   to.dial_timeout = o.dial_timeout;
   to.connect_timeout = {};  // as in etcdctl, commands without a timeout wait
   to.keep_alive_time = o.keep_alive_time;
   to.keep_alive_timeout = o.keep_alive_timeout;
   if (o.request_bytes_max > 0) to.max_request_bytes = static_cast<size_t>(o.request_bytes_max);
   if (o.response_bytes_max > 0) to.max_response_bytes = static_cast<size_t>(o.response_bytes_max);
+  login(to);
   return to;
 }
 
@@ -287,7 +315,8 @@ std::vector<std::string> CommandContext::endpoints(bool whole_cluster) {
 
 std::string CommandContext::connection_flags() {
   std::string text;
-  for (const char* name : {"cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify", "user"}) {
+  for (const char* name : {"cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify", "user",
+                           "password-file", "auth-jwt-token-file"}) {
     const cli::Flag& flag = *cli::find_flag(flags_, name);
     if (!is_set(name) || !variable_for(name).empty()) continue;
     const std::string value = flag.value();
@@ -347,22 +376,48 @@ std::string error_text(const absl::Status& status) {
   return fmt::format("rpc error: code = {} desc = {}", code == "Cancelled" ? "Canceled" : code, text);
 }
 
-std::string prompt_password(const std::string& prompt) {
+config::WrittenPassword prompt_written_password(const std::string& prompt) {
   // Standard output may be a pipe for the command's result, such as a snapshot.
   const auto show = [](std::string_view text) {
     isatty(STDOUT_FILENO) == 1 ? write(text) : fmt::print(stderr, "{}", text);
   };
   show(prompt);
-  std::string password;
+  std::optional<config::WrittenPassword> password;
   {
     const HiddenInput hidden;
-    for (int c = std::getchar(); c != EOF && c != '\n'; c = std::getchar()) password += static_cast<char>(c);
+    password = cli::read_password_line();
   }
   show("\n");
-  if (password.empty() && std::feof(stdin))
+  if (!password)
     throw cli::Exit{cli::kExitError, "can't ask for the password: standard input has ended",
-                    "Pass the password on standard input, with --password, or as --user=NAME:PASSWORD."};
-  return std::string(absl::StripAsciiWhitespace(password));
+                    "Pass the password on standard input, or with --password-file."};
+  return *std::move(password);
+}
+
+config::WrittenPassword read_secret(const std::string& path) {
+  constexpr size_t kBytesMax = 64 << 10;  // far more than a token
+  const auto refusal = [&](std::string_view why) {
+    return cli::Exit{cli::kExitBadArguments, fmt::format("can't read a secret from {}: {}", path, why), ""};
+  };
+  std::ifstream file(path, std::ios::binary);
+  if (!file) throw refusal(std::strerror(errno));
+  std::string bytes(kBytesMax, '\0');
+  if (file.read(bytes.data(), kBytesMax)) throw refusal("the file is too large");
+  bytes.resize(static_cast<size_t>(file.gcount()));
+  const auto secret = config::WrittenPassword::parse(bytes);
+  if (!secret.ok()) throw refusal(message(secret.status()));
+  if (secret->text.empty()) throw refusal("the file is empty");
+  return *secret;
+}
+
+std::string working_password(client::Options options, const config::WrittenPassword& password, env::Duration timeout) {
+  if (password.text == password.verbatim) return password.text;
+  pb::AuthenticateRequest login;
+  login.set_name(std::exchange(options.user, ""));
+  login.set_password(password.text);
+  options.password.clear();
+  const absl::Status status = client::Client(std::move(options)).call(login, {.timeout = timeout}).status();
+  return is(status, EtcdError::auth_failed) ? password.verbatim : password.text;
 }
 
 uint64_t parse_member(std::string_view text) {

@@ -18,6 +18,7 @@
 #include "apps/offline/console.h"
 #include "cli/command_tree.h"
 #include "client/client.h"
+#include "config/secrets.h"
 
 namespace holdfast::ctl {
 
@@ -39,6 +40,7 @@ struct GlobalOptions {
   bool skip_verification = false;
   std::string certificate, key, ca;
   std::string user, password, token;
+  std::string password_file, token_file;
 
   std::string format = "simple";
   bool hex = false;
@@ -156,6 +158,7 @@ class CommandContext {
   GlobalOptions options_;
   cli::Flags flags_;
   bool environment_read_ = false;
+  bool has_login_ = false;  // options_ has the final user, password and token
   bool spread_load_ = false;
   std::unique_ptr<client::Client> client_;
 };
@@ -167,7 +170,14 @@ void wait_for(env::Duration duration);
 std::string error_text(const absl::Status& status);
 
 // Reads a password from standard input; a terminal doesn't show it. Exits if there is no line.
-std::string prompt_password(const std::string& prompt);
+config::WrittenPassword prompt_written_password(const std::string& prompt);
+inline std::string prompt_password(const std::string& prompt) { return prompt_written_password(prompt).text; }
+
+// Reads a password or a token from a file, which may be a pipe. Exits if there is none.
+config::WrittenPassword read_secret(const std::string& path);
+
+// Returns `password.text`, or `password.verbatim` if that differs and the cluster refuses the former for `options.user`.
+std::string working_password(client::Options options, const config::WrittenPassword& password, env::Duration timeout);
 
 // Parses an ID in hexadecimal. Exits if it is invalid.
 uint64_t parse_member(std::string_view text);

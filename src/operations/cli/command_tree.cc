@@ -6,11 +6,11 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <iostream>
 #include <optional>
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "cli/standard_input.h"
 #include "config/library_versions.h"
 #include "config/wrap.h"
 #include "fmt/format.h"
@@ -145,12 +145,11 @@ bool was_closed(int descriptor) {
 void confirm(std::string_view question) {
   fmt::print("{} Type \"yes\": ", question);
   std::fflush(stdout);
-  std::string response;
-  if (std::getline(std::cin, response) && response == "yes") return;
-  if (std::cin.eof()) fmt::print("\n");
+  const std::optional<std::string> response = read_line();
+  if (response == "yes") return;
+  if (!response) fmt::print("\n");
   std::fflush(stdout);
-  throw Exit{kExitError, "not confirmed; nothing was changed",
-             std::cin.eof() ? "In a script, pass --yes to confirm." : ""};
+  throw Exit{kExitError, "not confirmed; nothing was changed", response ? "" : "In a script, pass --yes to confirm."};
 }
 
 int run(Program& program, const Arguments& arguments) {

@@ -6,8 +6,11 @@
 
 #include "absl/strings/str_split.h"
 #include "base/errors.h"
+#include "base/quantities.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "config/go_values.h"
+#include "config/secrets.h"
 #include "config/wrap.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -37,6 +40,14 @@ absl::StatusOr<Number> parse_number(std::string_view text, int base) {
   if (result.ec == std::errc::result_out_of_range && result.ptr == digits.data() + digits.size())
     return absl::OutOfRangeError("");
   return absl::InvalidArgumentError("");
+}
+
+template <class Number>
+absl::StatusOr<Number> or_with_unit(absl::StatusOr<Number> plain, std::string_view text, std::string_view unit) {
+  const auto with_unit = plain.ok() ? std::nullopt : config::parse_in_unit(text, unit);
+  if (!with_unit) return plain;
+  RETURN_IF_ERROR(with_unit->status());
+  return static_cast<Number>(**with_unit);
 }
 
 template <class Value>
@@ -97,7 +108,8 @@ class Parser {
  private:
   absl::Status long_flag(const std::string& argument) {
     std::string name = argument.substr(2);
-    if (name[0] == '-' || name[0] == '=') return invalid_argument("bad flag syntax: " + argument);
+    if (name[0] == '-' || name[0] == '=')
+      return invalid_argument("bad flag syntax: " + config::without_passwords({argument})[0]);
     const size_t equals = name.find('=');
     std::string value = equals == std::string::npos ? "" : name.substr(equals + 1);
     name = name.substr(0, equals);
@@ -112,7 +124,9 @@ class Parser {
   absl::Status letters(std::string_view group) {
     while (!group.empty()) {
       Flag* flag = find_flag(flags_, group[0]);
-      if (flag == nullptr) return invalid_argument(fmt::format("unknown shorthand flag: '{}' in -{}", group[0], group));
+      if (flag == nullptr)
+        return invalid_argument(fmt::format("unknown shorthand flag: '{}' in {}", group[0],
+                                            config::without_passwords({fmt::format("-{}", group)})[0]));
       std::string value;
       std::string_view rest = group.substr(1);
       if (rest.size() > 1 && rest[0] == '=') {
@@ -150,6 +164,8 @@ class Parser {
 Flag::Flag(std::string flag_name, Variable flag_variable, std::string flag_help, char flag_letter)
     : name(std::move(flag_name)), variable(flag_variable), help(std::move(flag_help)), letter(flag_letter) {
   default_value = value();
+  if (const std::string value_name = name_of_value(*this).first; value_name == "BYTES" || value_name == "SECONDS")
+    unit = ascii_lower(value_name);
 }
 
 Flag::Flag(std::string name, uint64_t* variable, uint64_t min, uint64_t max, std::string help)
@@ -165,15 +181,19 @@ absl::Status Flag::set(const std::string& text) {
                    return absl::OkStatus();
                  },
                  [&](bool* to) { return store(with_go_error(config::parse_go_bool(text), "ParseBool", text), to); },
-                 [&](int64_t* to) { return store(with_go_error(config::parse_go_int(text), "ParseInt", text), to); },
+                 [&](int64_t* to) {
+                   return store(or_with_unit(with_go_error(config::parse_go_int(text), "ParseInt", text), text, unit),
+                                to);
+                 },
                  [&](uint64_t* to) {
-                   const auto number = with_go_error(config::parse_go_uint(text, 64), "ParseUint", text);
+                   const auto number =
+                       or_with_unit(with_go_error(config::parse_go_uint(text, 64), "ParseUint", text), text, unit);
                    if (number.ok() && (*number < min || *number > max))
                      return invalid_argument(fmt::format("must be a number from {} to {}", min, max));
                    return store(number, to);
                  },
                  [&](env::Duration* to) {
-                   const auto duration = config::parse_go_duration(text);
+                   const auto duration = parse_duration(text);
                    if (duration.ok() && *duration < env::Duration::zero())
                      return invalid_argument("must not be negative");
                    return store(duration, to);
@@ -182,7 +202,9 @@ absl::Status Flag::set(const std::string& text) {
                    if (!changed) to->clear();
                    if (!splits_at_commas) to->emplace_back(text);
                    if (!splits_at_commas || text.empty()) return absl::OkStatus();
-                   for (absl::string_view part : absl::StrSplit(text, ',')) to->emplace_back(part);
+                   // Connections don't use an endpoint's user or parameters, but messages would repeat them.
+                   for (absl::string_view part : absl::StrSplit(text, ','))
+                     to->push_back(name == "endpoints" ? without_url_secrets(std::string(part)) : std::string(part));
                    return absl::OkStatus();
                  }},
       variable);

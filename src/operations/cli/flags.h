@@ -20,7 +20,8 @@ using Variable = std::variant<std::string*, bool*, int64_t*, uint64_t*, env::Dur
 
 class Flag {
  public:
-  // `help` may name the value in backquotes: "`FILE` to write". `letter` is the short form, or 0.
+  // `help` may name the value in backquotes: "`FILE` to write". A number that it names `BYTES` or `SECONDS` gets
+  // that `unit`. `letter` is the short form, or 0.
   Flag(std::string name, Variable variable, std::string help, char letter = 0);
 
   // An unsigned number from `min` to `max`.
@@ -38,11 +39,12 @@ class Flag {
   std::string help;
   char letter;
   uint64_t min = 0, max = UINT64_MAX;  // of an unsigned number
-  std::vector<std::string> choices;    // for the completion in a shell
-  bool hidden = false;                 // the help leaves it out
-  bool required = false;               // the command doesn't run without it
-  bool splits_at_commas = true;        // of a list
-  bool changed = false;                // set() was called
+  std::string unit;  // of a number that may also be given as a size or a duration; see config::parse_in_unit()
+  std::vector<std::string> choices;  // for the completion in a shell
+  bool hidden = false;               // the help leaves it out
+  bool required = false;             // the command doesn't run without it
+  bool splits_at_commas = true;      // of a list
+  bool changed = false;              // set() was called
   std::string default_value;
 };
 

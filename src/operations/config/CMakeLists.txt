@@ -26,13 +26,13 @@ file(CONFIGURE OUTPUT generated/holdfast_library_versions.h
 
 pkg_check_modules(YAML_CPP REQUIRED IMPORTED_TARGET yaml-cpp)
 holdfast_library(config PROFILE cold
-  SOURCES build_info.cc command_line.cc config.cc config_file.cc feature_gates.cc flag_table.cc foreign_settings.cc
-          go_values.cc help.cc settings_report.cc unknown_settings.cc validate.cc wrap.cc
+  SOURCES build_info.cc command_line.cc config.cc config_file.cc data_location.cc feature_gates.cc flag_table.cc
+          foreign_settings.cc go_values.cc help.cc secrets.cc settings_report.cc unknown_settings.cc validate.cc wrap.cc
   DEPENDS base env limits membership
   PACKAGES PkgConfig::YAML_CPP)
 add_dependencies(holdfast_config holdfast_git_sha)
 add_dependencies(generated_sources holdfast_git_sha)
 target_include_directories(holdfast_config PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/generated)
 # Binaries that need only these files shouldn't load yaml-cpp.
-set_source_files_properties(go_values.cc wrap.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(go_values.cc secrets.cc wrap.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 set_source_files_properties(build_info.cc PROPERTIES COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")

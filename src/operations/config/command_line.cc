@@ -9,9 +9,11 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "config/config_file.h"
+#include "config/data_location.h"
 #include "config/flag_table.h"
 #include "config/foreign_settings.h"
 #include "config/go_values.h"
+#include "config/secrets.h"
 #include "config/unknown_settings.h"
 #include "config/validate.h"
 #include "fmt/format.h"
@@ -69,7 +71,7 @@ class FlagScanner {
     std::string_view name = argument;
     name.remove_prefix(argument[1] == '-' ? 2 : 1);
     if (name.empty() || name[0] == '-' || name[0] == '=')
-      return FlagError{fmt::format("bad flag syntax: {}", argument)};
+      return FlagError{fmt::format("bad flag syntax: {}", without_passwords({argument})[0])};
     std::optional<std::string> value;
     if (const size_t equal = name.find('='); equal != std::string_view::npos) {
       value = std::string(name.substr(equal + 1));
@@ -107,8 +109,8 @@ class FlagScanner {
     if (!value) return FlagError{fmt::format("flag needs an argument: -{}", flag.name)};
     if (auto status = set(flag, *value); !status.ok())
       return FlagError{fmt::format("invalid {}value {} for {}-{}: {}", is_bool(flag) ? "boolean " : "",
-                                   go_quote(*value), is_bool(flag) ? "" : "flag ", flag.name,
-                                   std::string(status.message()))};
+                                   go_quote(without_password(flag.name, *value)), is_bool(flag) ? "" : "flag ",
+                                   flag.name, std::string(status.message()))};
     config_.explicitly_set.emplace(flag.name);
     return std::nullopt;
   }
@@ -135,7 +137,7 @@ std::string own_environment_name(std::string_view flag) {
 }
 
 // Kubernetes sets variables such as ETCD_SERVICE_HOST for each service, so only a near miss counts as an ignored setting.
-void note_unrecognized(const std::string& variable, std::vector<Notice>& notices) {
+void note_unrecognized(const std::string& variable, bool has_value, std::vector<Notice>& notices) {
   const bool is_own = variable.starts_with(kOwnPrefix);
   const ServerFlag* nearest = nearest_flag(variable.substr(is_own ? kOwnPrefix.size() : 0));
   const std::string meant =
@@ -145,7 +147,10 @@ void note_unrecognized(const std::string& variable, std::vector<Notice>& notices
   if (meant != variable) notice.fields.emplace_back("hint", fmt::format("did you mean {}?", meant));
   if (meant != variable && edit_distance(meant, variable) <= 2)
     notice.ignored = fmt::format("{} (did you mean {}?)", variable, meant);
-  if (!is_own || meant != variable) notices.push_back(std::move(notice));
+  notice.meant = has_value ? location_flag_like(variable.substr(is_own ? kOwnPrefix.size() : 0)) : "";
+  if (!notice.meant.empty() && notice.ignored.empty())
+    notice.ignored = fmt::format("{} (did you mean {}?)", variable, environment_name(notice.meant));
+  if (!is_own || meant != variable || !notice.meant.empty()) notices.push_back(std::move(notice));
 }
 
 // Applies the ETCD_* and HOLDFAST_* variables (FLG-02). Returns an error if a flag and its variable are both given, even with the same
@@ -172,8 +177,8 @@ absl::Status apply_environment(const ProcessEnvironment& process_environment, Se
   for (const auto& [variable, value] : variables) {
     if (!variable.starts_with(kEtcdPrefix) && (!variable.starts_with(kOwnPrefix) || value.empty())) continue;
     const auto invalid_value = [&variable = variable, &value = value](const absl::Status& why) {
-      return absl::InvalidArgumentError(
-          fmt::format("invalid value {} for {}: {}", go_quote(value), variable, std::string(why.message())));
+      return absl::InvalidArgumentError(fmt::format(
+          "invalid value {} for {}: {}", go_quote(without_password("", value)), variable, std::string(why.message())));
     };
     const auto known = by_variable.find(variable);
     if (known != by_variable.end() && variable.starts_with(kOwnPrefix))
@@ -191,7 +196,7 @@ absl::Status apply_environment(const ProcessEnvironment& process_environment, Se
       continue;
     }
     if (value.empty() || (known == by_variable.end() && ignored.count(variable) == 0)) {
-      note_unrecognized(variable, unrecognized);
+      note_unrecognized(variable, !value.empty(), unrecognized);
       continue;
     }
     if (known == by_variable.end()) continue;
@@ -258,18 +263,21 @@ void note_ignored_settings(const ProcessEnvironment& process_environment, const 
     for (const std::string& variable : {environment_name(flag.name), own_environment_name(flag.name)})
       if (variable != kMaxVersionVariable && !process_environment.value(variable).empty()) ignored.push_back(variable);
   }
+  const bool has_data_dir = std::ranges::any_of(
+      ignored, [](const std::string& name) { return name == "--data-dir" || name.ends_with("_DATA_DIR"); });
   if (!ignored.empty())
     notices.push_back(
         {LogLevel::warn,
          "these settings are ignored when a configuration file is used",
          {{"settings", ignored}},
-         fmt::format("{} (--config-file replaces all flags and environment variables)", fmt::join(ignored, ", "))});
+         fmt::format("{} (--config-file replaces all flags and environment variables)", fmt::join(ignored, ", ")),
+         has_data_dir ? "data-dir" : ""});
 }
 
 absl::Status read_file_settings(ProcessEnvironment& process_environment, const std::string& path, ServerConfig& config,
                                 std::vector<Notice>& notices) {
   const auto text = process_environment.read_file(path);
-  if (!text.ok()) return text.status();
+  if (!text.ok()) return make_status(text.status().code(), without_url_secrets(message(text.status())));
   if (text->size() > kConfigFileBytesMax)
     return absl::InvalidArgumentError(
         fmt::format("config file {} has {} bytes, more than {}", path, text->size(), kConfigFileBytesMax));
@@ -350,6 +358,16 @@ absl::Status with_location(const absl::Status& error, const ServerConfig& config
   return make_status(error.code(), text + ")");
 }
 
+absl::Status read_discovery_password(ProcessEnvironment& process_environment, DiscoveryConfig& discovery) {
+  if (discovery.password_file.empty()) return absl::OkStatus();
+  if (!discovery.password.empty())
+    return invalid_argument("--discovery-password and --discovery-password-file can't both be set");
+  ASSIGN_OR_RETURN(const std::string bytes, process_environment.read_file(discovery.password_file));
+  ASSIGN_OR_RETURN(const WrittenPassword password, WrittenPassword::parse(bytes));
+  discovery.password = password.text;
+  return absl::OkStatus();
+}
+
 // Does everything after the flags were parsed. Errors are logged as etcd's "failed to verify flags".
 absl::Status complete(ProcessEnvironment& process_environment, Outcome& outcome) {
   ServerConfig& config = outcome.config;
@@ -376,23 +394,7 @@ absl::Status complete(ProcessEnvironment& process_environment, Outcome& outcome)
   if (status = validate(config, outcome.notices); !status.ok()) return with_location(status, config);
   enforce_fixed_values(config);
   note_deprecated_flags(config, outcome.notices);
-  return absl::OkStatus();
-}
-
-std::vector<std::string> command_without_passwords(const Arguments& arguments) {
-  std::vector<std::string> command = {"holdfast"};
-  std::string_view flag;  // the previous argument, if this one may be its value
-  for (const std::string& argument : arguments) {
-    const size_t equal = argument.find('=');
-    const std::string_view name = trim(std::string_view(argument).substr(0, equal), "-");
-    const std::string as_value = without_password(flag, argument);
-    if (as_value != argument || equal == std::string::npos)
-      command.push_back(as_value);
-    else
-      command.push_back(argument.substr(0, equal + 1) + without_password(name, argument.substr(equal + 1)));
-    flag = equal == std::string::npos || equal + 1 == argument.size() ? name : "";
-  }
-  return command;
+  return read_discovery_password(process_environment, config.discovery);
 }
 
 }  // namespace
@@ -423,7 +425,8 @@ Outcome read_configuration(const Arguments& arguments, ProcessEnvironment& proce
     return leave(std::move(outcome), 0);
   }
   absl::Status status;
-  const std::vector<std::string> command = command_without_passwords(arguments);
+  std::vector<std::string> command = without_passwords(arguments);
+  command.insert(command.begin(), "holdfast");
   if (parsed.stray) {
     status = absl::InvalidArgumentError(fmt::format("{} is not a valid flag", go_quote(command[*parsed.stray + 1])));
   } else if (parsed.special == Special::version) {
@@ -436,6 +439,7 @@ Outcome read_configuration(const Arguments& arguments, ProcessEnvironment& proce
   if (status.ok()) {
     settle_defaults(outcome.config, process_environment, outcome.notices);
     status = check_bitnami_settings(process_environment, outcome.config, outcome.notices);
+    status.Update(check_data_location(process_environment, outcome.config, outcome.notices));
   }
   if (!status.ok()) {
     outcome.error = message(status);

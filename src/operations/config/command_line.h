@@ -36,7 +36,8 @@ struct Notice {
   LogLevel level;
   std::string message;
   std::vector<LogField> fields;
-  std::string ignored = {};  // if it is about a setting that has no effect: which one, and why
+  std::string ignored = {};     // if it is about a setting that has no effect: which one, and why
+  std::string_view meant = {};  // the flag that this setting was probably meant for, if that locates the data
 };
 
 // Returns the warning that a setting of an older etcd was given, with what to write instead.

@@ -62,6 +62,7 @@ struct DiscoveryConfig {
   std::string server_name;  // that the certificate must have; empty: the endpoint's host
   std::string user;
   std::string password;
+  std::string password_file;  // read_configuration() copies its content to `password`
   std::string fallback;
   std::string srv_domain;
   std::string srv_name;

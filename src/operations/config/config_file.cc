@@ -10,8 +10,10 @@
 #include <sstream>
 
 #include "absl/strings/str_replace.h"
+#include "base/decode_text.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "config/data_location.h"
 #include "config/flag_table.h"
 #include "config/go_values.h"
 #include "config/unknown_settings.h"
@@ -97,6 +99,18 @@ absl::Status set_as_text(const YAML::Node& node, const ServerFlag& flag, ServerC
   return absl::OkStatus();
 }
 
+bool is_integer(const YAML::Node& node) { return is_plain(node) && parse_go_int(integer_text(node.Scalar())).ok(); }
+
+// True if the flag takes a size or a duration, and the value isn't a plain number.
+bool has_unit(const ServerFlag& flag, const YAML::Node& node) {
+  return node.IsScalar() && !is_integer(node) && parse_in_unit(node.Scalar(), flag.unit).has_value();
+}
+
+absl::Status set_with_unit(const ServerFlag& flag, const YAML::Node& node, ServerConfig& config) {
+  const absl::Status status = set_from_text(flag, node.Scalar(), config);
+  return status.ok() ? status : invalid_argument(fmt::format("{}: {}", flag.name, message(status)));
+}
+
 absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, ServerConfig& config) {
   if (node.IsNull()) return absl::OkStatus();
   return std::visit(
@@ -110,24 +124,17 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
                    return set_integer(get(config), node, flag.name, "an integer from 0 to 4294967295, without quotes");
                  },
                  [&](uint64_t& (*get)(ServerConfig&)) {
+                   if (has_unit(flag, node)) return set_with_unit(flag, node, config);
                    return set_integer(get(config), node, flag.name, "a non-negative integer, without quotes or a unit");
                  },
                  [&](int64_t& (*get)(ServerConfig&)) {
+                   if (has_unit(flag, node)) return set_with_unit(flag, node, config);
                    return set_integer(get(config), node, flag.name, "an integer, without quotes or a unit");
                  },
                  [&](env::Duration& (*get)(ServerConfig&)) {
-                   // etcd's own keys take only nanoseconds.
-                   if ((flag.name.starts_with("backup-") || flag.name == "scrub-interval") && node.IsScalar()) {
-                     const absl::StatusOr<env::Duration> duration = parse_go_duration(node.Scalar());
-                     if (duration.ok()) {
-                       get(config) = *duration;
-                       return absl::OkStatus();
-                     }
-                   }
+                   if (node.IsScalar() && !is_integer(node)) return set_with_unit(flag, node, config);
                    int64_t nanoseconds = 0;
-                   auto status =
-                       set_integer(nanoseconds, node, flag.name, "a number of nanoseconds, such as 5000000000 for 5s");
-                   if (!status.ok()) return status;
+                   RETURN_IF_ERROR(set_integer(nanoseconds, node, flag.name, "a duration, such as 5s"));
                    get(config) = env::Duration(nanoseconds);
                    return absl::OkStatus();
                  },
@@ -138,7 +145,7 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
                  },
                  [&](const Choice& choice) {  // validate() checks the word, as etcd does
                    if (!node.IsScalar()) return type_error(flag.name, "a single string");
-                   if (!node.Scalar().empty()) choice.get(config) = node.Scalar();
+                   if (!node.Scalar().empty()) choice.get(config) = ascii_lower(node.Scalar());
                    return absl::OkStatus();
                  },
                  [&](const SortedTexts& field) { return set_texts(field.get(config), node, flag, config); },
@@ -339,6 +346,9 @@ class FileReader {
   }
 
   absl::Status judge_unknown(const Entry& entry, const std::string& prefix) {
+    // yaml-cpp takes a last line that isn't a pair for a key. The line isn't repeated, because it may have a secret.
+    if (entry.value.IsNull() && entry.key.find_first_of(":=/ ") != std::string::npos)
+      return invalid_argument("expected `key: value`, with a space after the colon");
     // A missing space or quote turns a part of the password into a key.
     const std::string path = abbreviate(prefix + (prefix.ends_with("/auth/") ? "(secret)" : entry.key), kKeyBytesMax);
     const ServerFlag* meant = suggest_flag(entry.key);
@@ -357,10 +367,14 @@ class FileReader {
     for (const std::string_view section : {"client-transport-security", "peer-transport-security"})
       if (prefix.empty() && edit_distance(path, section) <= 2)
         return invalid_argument(fmt::format("unknown key `{}`; did you mean `{}`?", path, section));
-    const auto is_template = search_unknown(entry.written, entry.value, path, 0);
-    if (is_template.ok() && (!*is_template || (nearest != nullptr && entry.value.IsScalar())))
+    located_ = is_empty ? "" : location_flag_like(entry.key);
+    ASSIGN_OR_RETURN(const bool is_template, search_unknown(entry.written, entry.value, path, 0));
+    if (!is_template && !is_empty && meant != nullptr && meant->file_key.empty()) return misplaced(path, *meant);
+    if (!is_template || (nearest != nullptr && entry.value.IsScalar())) {
       warn("unknown key in the configuration file", path, hint);
-    return is_template.status();
+      notices_.back().meant = located_;
+    }
+    return absl::OkStatus();
   }
 
   // Refuses security settings below an unknown key, such as a misspelled section. Returns true if the key holds
@@ -370,6 +384,8 @@ class FileReader {
     if (outline_.defines_template(key, value)) return true;
     if (const ServerFlag* meant = suggest_flag(key.Scalar()); depth > 0 && meant != nullptr && is_security_flag(*meant))
       return misplaced(path, *meant);
+    if (depth > 0 && value.IsScalar() && location_flag_like(key.Scalar()).ends_with("-dir"))
+      located_ = location_flag_like(key.Scalar());
     bool holds_template = false;
     for (const auto& inner : value) {
       ++keys_;
@@ -400,6 +416,7 @@ class FileReader {
   std::vector<Notice>& notices_;
   size_t keys_ = 0;
   int line_ = 0;
+  std::string_view located_;  // Notice::meant for the unknown key that is being judged
 };
 
 // Adjusts settings that depend on each other (etcd embed/config.go configFromFile).
@@ -413,11 +430,10 @@ void settle(ServerConfig& config) {
 }  // namespace
 
 absl::Status apply_config_file(std::string_view text, ServerConfig& config, std::vector<Notice>& notices) {
+  ASSIGN_OR_RETURN(const std::string decoded, decode_text(text));
   try {
     // etcd's parser knows more line breaks than ours, for which a comment would swallow the next line.
-    const std::string yaml =
-        absl::StrReplaceAll({text.data(), text.size()},
-                            {{"\r\n", "\n"}, {"\r", "\n"}, {"\xc2\x85", "\n"}, {"\u2028", "\n"}, {"\u2029", "\n"}});
+    const std::string yaml = absl::StrReplaceAll(decoded, {{"\xc2\x85", "\n"}, {"\u2028", "\n"}, {"\u2029", "\n"}});
     // yaml-cpp lets a quote that isn't closed swallow the rest of the file, but not the end of a document.
     (void)YAML::Load(yaml + "\n...\n");
     const YAML::Node root = YAML::Load(yaml);

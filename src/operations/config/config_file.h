@@ -1,8 +1,8 @@
-// Reads the configuration file (--config-file) in etcd's format, YAML or JSON (FLG-03). Durations are integer
-// nanoseconds.
+// Reads the configuration file (--config-file) in etcd's format, YAML or JSON (FLG-03). A duration without a unit
+// is in nanoseconds.
 // TLS settings are in the sections client-transport-security and peer-transport-security. Keys aren't case-sensitive.
-// etcd ignores unknown keys. Here, they are errors if they could leave the member less protected than intended, and
-// warnings otherwise (docs/decisions/0092).
+// etcd ignores unknown keys. Here, they are errors if they could leave the member less protected than intended, or
+// are another spelling of a flag, and warnings otherwise (docs/decisions/0092).
 //
 // parse_log_rotation() parses the JSON value of --log-rotation-config-json.
 #pragma once

@@ -148,6 +148,8 @@ const ServerFlag kFlags[] = {
      "discovery-config/client/auth/username", "User name, or user:password, for the discovery service."},
     {"discovery-password", at<&C::discovery, &D::password>, "", "", built, Group::discovery,
      "discovery-config/client/auth/password", "Password for --discovery-user."},
+    {"discovery-password-file", at<&C::discovery, &D::password_file>, "", "", built, Group::discovery,
+     "discovery-config/client/auth/password-file", "File with the password for --discovery-user. Holdfast only."},
     {"discovery-fallback", Choice{at<&C::discovery, &D::fallback>, "exit|proxy"}, "exit", "", built, Group::discovery,
      "-", "What to do when discovery fails. Only exit is supported."},
     {"discovery-srv", at<&C::discovery, &D::srv_domain>, "", "", built, Group::discovery, "",
@@ -189,7 +191,8 @@ const ServerFlag kFlags[] = {
     {"auto-compaction-mode", at<&C::auto_compaction_mode>, "periodic", "", built, Group::storage, "",
      "Unit of --auto-compaction-retention: periodic (time) or revision."},
     {"auto-compaction-retention", at<&C::auto_compaction_retention>, "0", "", built, Group::storage, "",
-     "History to keep: hours, a duration such as 5m, or a number of revisions (0: no automatic compaction)."},
+     "History to keep: hours or a duration such as 5m, or in revision mode a number of revisions (0: no automatic "
+     "compaction)."},
     {"v2-deprecation",
      Choice{at<&C::v2_deprecation>, "not-yet|write-only|gone|write-only-drop-data|write-only-skip-check", true},
      "write-only", "", no_effect, Group::features, "", "Stage of the v2 API's deprecation. etcd 3.7 ignores it too."},

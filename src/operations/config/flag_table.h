@@ -13,6 +13,7 @@
 
 #include "absl/status/status.h"
 #include "config/config.h"
+#include "config/secrets.h"
 
 namespace holdfast::config {
 
@@ -117,14 +118,12 @@ std::string replacement_hint(const RemovedFlag& flag, Source source, std::string
 
 ServerConfig default_config();
 
-// Sets the field from a flag's or an environment variable's text. The error is Go's, without name and value:
-// "parse error", "value out of range", "invalid value", or etcd's own.
+// Sets the field from a flag's or an environment variable's text. The error doesn't name the flag. It is Go's
+// ("parse error", "value out of range", "invalid value"), etcd's, or that of a parser in base/quantities.h.
 absl::Status set_from_text(const ServerFlag& flag, std::string_view text, ServerConfig& config);
 // Returns the value in the format of etcd's flag package.
 std::string value_text(const ServerFlag& flag, const ServerConfig& config);
 bool is_bool(const ServerFlag& flag);
-// Returns a value of the flag for logs: without a password, including one in "user:password" and in URLs.
-std::string without_password(std::string_view flag_name, std::string_view value);
 
 // Returns "ETCD_" and the name in upper case, with '_' for '-' (FLG-02).
 std::string environment_name(std::string_view flag_name);

@@ -5,8 +5,9 @@
 #include <map>
 #include <optional>
 
-#include "absl/strings/ascii.h"
 #include "base/check.h"
+#include "base/errors.h"
+#include "base/quantities.h"
 #include "base/text.h"
 #include "config/flag_table.h"
 #include "fmt/format.h"
@@ -41,60 +42,6 @@ int digit_value(char c) {
   if (c >= '0' && c <= '9') return c - '0';
   const char lower = static_cast<char>(c | 0x20);
   return lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : 99;
-}
-
-struct DurationUnit {
-  std::string_view name;
-  uint64_t nanoseconds;
-};
-constexpr DurationUnit kDurationUnits[] = {
-    {"ns", 1},         {"us", 1'000},        {"\xC2\xB5s", 1'000},  {"\xCE\xBCs", 1'000},
-    {"ms", 1'000'000}, {"s", 1'000'000'000}, {"m", 60'000'000'000}, {"h", 3'600'000'000'000}};
-
-std::optional<uint64_t> unit_nanoseconds(std::string_view name) {
-  for (const DurationUnit& unit : kDurationUnits)
-    if (unit.name == name) return unit.nanoseconds;
-  return std::nullopt;
-}
-
-absl::Status bad_duration(std::string_view what, std::string_view text) {
-  return absl::InvalidArgumentError(fmt::format("time: {} {}", what, go_quote(text)));
-}
-
-// Parses and removes one part such as "12.5h" at the front of `rest`. Returns nanoseconds.
-absl::StatusOr<unsigned __int128> take_duration_part(std::string_view& rest, std::string_view all) {
-  constexpr unsigned __int128 kLimit = static_cast<unsigned __int128>(1) << 63;
-  unsigned __int128 whole = 0;
-  size_t i = 0;
-  for (; i < rest.size() && absl::ascii_isdigit(rest[i]); ++i) {
-    whole = whole * 10 + static_cast<unsigned>(rest[i] - '0');
-    if (whole > kLimit) return bad_duration("invalid duration", all);
-  }
-  bool any_digit = i > 0;
-  unsigned __int128 fraction = 0;
-  unsigned __int128 scale = 1;
-  if (i < rest.size() && rest[i] == '.') {
-    const size_t begin = ++i;
-    for (; i < rest.size() && absl::ascii_isdigit(rest[i]); ++i) {
-      if (i - begin >= 18) continue;  // below a nanosecond for every unit
-      fraction = fraction * 10 + static_cast<unsigned>(rest[i] - '0');
-      scale *= 10;
-    }
-    any_digit = any_digit || i > begin;
-  }
-  if (!any_digit) return bad_duration("invalid duration", all);
-  rest.remove_prefix(i);
-  size_t length = 0;
-  while (length < rest.size() && rest[length] != '.' && !absl::ascii_isdigit(rest[length])) ++length;
-  if (length == 0) return bad_duration("missing unit in duration", all);
-  const auto unit = unit_nanoseconds(rest.substr(0, length));
-  if (!unit)
-    return absl::InvalidArgumentError(
-        fmt::format("time: unknown unit {} in duration {}", go_quote(rest.substr(0, length)), go_quote(all)));
-  rest.remove_prefix(length);
-  const unsigned __int128 value = whole * *unit + fraction * *unit / scale;
-  if (value > kLimit) return bad_duration("invalid duration", all);
-  return value;
 }
 
 }  // namespace
@@ -143,23 +90,19 @@ absl::StatusOr<int64_t> parse_go_int(std::string_view text) {
   return negative ? static_cast<int64_t>(-*magnitude) : static_cast<int64_t>(*magnitude);
 }
 
-absl::StatusOr<env::Duration> parse_go_duration(std::string_view text) {
-  std::string_view rest = text;
-  const bool negative = !rest.empty() && rest[0] == '-';
-  if (!rest.empty() && (rest[0] == '-' || rest[0] == '+')) rest.remove_prefix(1);
-  if (rest == "0") return env::Duration(0);
-  if (rest.empty()) return bad_duration("invalid duration", text);
-  constexpr unsigned __int128 kLimit = static_cast<unsigned __int128>(1) << 63;
-  unsigned __int128 total = 0;
-  while (!rest.empty()) {
-    const auto part = take_duration_part(rest, text);
-    if (!part.ok()) return part.status();
-    total += *part;
-    if (total > kLimit) return bad_duration("invalid duration", text);
+std::optional<absl::StatusOr<int64_t>> parse_in_unit(std::string_view text, std::string_view unit) {
+  constexpr int64_t kMegabyte = 1 << 20;
+  if (unit == "bytes" || unit == "MB") {
+    const absl::StatusOr<int64_t> bytes = parse_size(text);
+    return unit == "MB" && bytes.ok() && *bytes > 0 ? (*bytes - 1) / kMegabyte + 1 : bytes;
   }
-  if (total == kLimit && !negative) return bad_duration("invalid duration", text);
-  const uint64_t magnitude = static_cast<uint64_t>(total);
-  return env::Duration(static_cast<int64_t>(negative ? -magnitude : magnitude));
+  if (unit != "ms" && unit != "s" && unit != "seconds") return std::nullopt;
+  const env::Duration step = std::chrono::milliseconds(unit == "ms" ? 1 : 1000);
+  const absl::StatusOr<env::Duration> duration = parse_duration(text);
+  if (!duration.ok()) return duration.status();
+  if (*duration < env::Duration::zero() || *duration % step != env::Duration::zero())
+    return invalid_argument(fmt::format("it must be a positive multiple of {}", go_duration(step)));
+  return *duration / step;
 }
 
 // Parses and prints the values of each kind of flag.
@@ -199,11 +142,11 @@ absl::Status set_uint32(uint32_t& to, std::string_view text) {
   return absl::OkStatus();
 }
 
-absl::Status set_duration(env::Duration& to, std::string_view text) {
-  const auto value = parse_go_duration(text);
-  if (!value.ok()) return absl::InvalidArgumentError("parse error");
-  to = *value;
-  return absl::OkStatus();
+// A plain number keeps the meaning that it has in Go.
+template <class Int>
+absl::Status set_number(Int& to, const absl::StatusOr<Int>& plain, std::string_view text, std::string_view unit) {
+  const auto with_unit = absl::IsInvalidArgument(plain.status()) ? parse_in_unit(text, unit) : std::nullopt;
+  return with_unit ? assign(to, *with_unit) : assign(to, plain);
 }
 
 // An empty text keeps the default, as in etcd.
@@ -253,28 +196,31 @@ absl::Status set_from_text(const ServerFlag& flag, std::string_view text, Server
     return absl::OkStatus();
   }
   return std::visit(
-      Overloaded{[&](bool& (*get)(ServerConfig&)) { return assign(get(config), parse_go_bool(text)); },
-                 [&](uint32_t& (*get)(ServerConfig&)) { return set_uint32(get(config), text); },
-                 [&](uint64_t& (*get)(ServerConfig&)) { return assign(get(config), parse_go_uint(text, 64)); },
-                 [&](int64_t& (*get)(ServerConfig&)) { return assign(get(config), parse_go_int(text)); },
-                 [&](std::string& (*get)(ServerConfig&)) {
-                   get(config) = text;
-                   return absl::OkStatus();
-                 },
-                 [&](env::Duration& (*get)(ServerConfig&)) { return set_duration(get(config), text); },
-                 [&](std::vector<Url>& (*get)(ServerConfig&)) { return set_urls(get(config), text); },
-                 [&](FeatureGates& (*get)(ServerConfig&)) { return get(config).set(text); },
-                 [&](const SortedTexts& field) {
-                   auto& texts = field.get(config) = split(text, ',');
-                   sort_and_deduplicate(texts);
-                   return absl::OkStatus();
-                 },
-                 [&](const OrderedTexts& field) {
-                   field.get(config) = split(text, ',');
-                   return absl::OkStatus();
-                 },
-                 [&](const Origins& field) { return set_origins(field.get(config), text); },
-                 [&](const Choice& choice) { return set_choice(choice, text, config); }},
+      Overloaded{
+          [&](bool& (*get)(ServerConfig&)) { return assign(get(config), parse_go_bool(text)); },
+          [&](uint32_t& (*get)(ServerConfig&)) { return set_uint32(get(config), text); },
+          [&](uint64_t& (*get)(ServerConfig&)) {
+            return set_number(get(config), parse_go_uint(text, 64), text, flag.unit);
+          },
+          [&](int64_t& (*get)(ServerConfig&)) { return set_number(get(config), parse_go_int(text), text, flag.unit); },
+          [&](std::string& (*get)(ServerConfig&)) {
+            get(config) = text;
+            return absl::OkStatus();
+          },
+          [&](env::Duration& (*get)(ServerConfig&)) { return assign(get(config), parse_duration(text)); },
+          [&](std::vector<Url>& (*get)(ServerConfig&)) { return set_urls(get(config), text); },
+          [&](FeatureGates& (*get)(ServerConfig&)) { return get(config).set(text); },
+          [&](const SortedTexts& field) {
+            auto& texts = field.get(config) = split(text, ',');
+            sort_and_deduplicate(texts);
+            return absl::OkStatus();
+          },
+          [&](const OrderedTexts& field) {
+            field.get(config) = split(text, ',');
+            return absl::OkStatus();
+          },
+          [&](const Origins& field) { return set_origins(field.get(config), text); },
+          [&](const Choice& choice) { return set_choice(choice, ascii_lower(text), config); }},
       flag.field);
 }
 
@@ -307,21 +253,6 @@ ServerConfig default_config() {
     CHECK(status.ok(), "default of --{}: {}", flag.name, std::string(status.message()));
   }
   return config;
-}
-
-std::string without_password(std::string_view flag_name, std::string_view value) {
-  constexpr std::string_view kHidden = "(secret)";
-  if (flag_name == "discovery-password" && !value.empty()) return std::string(kHidden);
-  std::string text(value);
-  if (const size_t colon = text.find(':'); flag_name == "discovery-user" && colon != std::string::npos)
-    return text.replace(colon + 1, std::string::npos, kHidden);
-  for (size_t at = 0; (at = text.find("://", at)) != std::string::npos;) {
-    at += 3;
-    // A password may contain '/' and ',' unescaped. The URL is invalid then, but is logged before it is parsed.
-    const size_t end = std::string_view(text).substr(at, text.find("://", at) - at).rfind('@');
-    if (end != std::string_view::npos) text.replace(at, end, kHidden);
-  }
-  return text;
 }
 
 std::string environment_name(std::string_view flag_name) {

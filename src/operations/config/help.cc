@@ -103,8 +103,8 @@ Examples:
 Options:
   Each flag is shown with its default. You can also set a flag with an environment variable, such as
   ETCD_DATA_DIR or HOLDFAST_DATA_DIR for --data-dir. When you use --config-file, all other flags and
-  these variables are ignored, except HOLDFAST_MAX_CLUSTER_VERSION. Durations in that file are in
-  nanoseconds (600000000000 for 10m).
+  these variables are ignored, except HOLDFAST_MAX_CLUSTER_VERSION. Sizes and durations take a unit,
+  as in 8GiB or 7d.
 )";
   for (const auto& [group, heading] : kGroups) {
     text += fmt::format("\n{}:\n", heading);
@@ -131,12 +131,25 @@ Flags marked "Holdfast only" don't exist in etcd. To test a configuration withou
 **When you use `--config-file`, Holdfast ignores all other flags and their environment variables**, except
 `HOLDFAST_MAX_CLUSTER_VERSION`. In the file:
 
-- Durations are in nanoseconds: write `5000000000` for 5s. The backup settings and `scrub-interval` also accept a unit.
+- A duration without a unit is in nanoseconds, as in etcd.
 - Certificate settings belong in the `client-transport-security` and `peer-transport-security` sections.
   The [reference deployment](cluster.md#5-configure-the-members) has a complete example.
 
 For Holdfast-only flags, prefer the `HOLDFAST_` prefix. Existing scripts may use the `ETCD_` name for something else, so Holdfast ignores
 an invalid value there with a warning. An invalid security, membership, limit, backup or restore setting is still an error.
+
+## Sizes, durations and times
+
+Flags, environment variables, files and the command-line tools all accept these forms.
+
+| Value | Examples | Notes |
+|---|---|---|
+| Size | `8GiB`, `8Gi`, `1.5 GB`, `500M` | Units with an `i` are powers of 1024, and the others powers of 1000. |
+| Duration | `500ms`, `1h30m`, `7d`, `2w`, `90 min` | A day has 24 hours. |
+| Time | `2026-12-25T10:00:00Z`, `2026-12-25 11:00 +01:00`, `2026-12-25 10:00:00 UTC` | The time zone is required. |
+
+A plain number is in the unit that the tables below show. Text files may have a byte order mark, any line ends and trailing spaces.
+They must be in UTF-8, or in UTF-16 with a byte order mark. The secret of an HMAC `--auth-token` is its file's exact bytes, as in etcd.
 )";
   for (const auto& [group, heading] : kGroups) {
     text += fmt::format("\n## {}\n\n| Flag | Type or unit | Default | Description |\n|---|---|---|---|\n", heading);

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/quantities.h"
 #include "base/text.h"
 #include "config/config_file.h"
 #include "config/flag_table.h"
@@ -75,10 +76,8 @@ absl::StatusOr<LogLevel> parse_log_level(std::string_view text) {
                                                                              {"panic", LogLevel::panic},
                                                                              {"fatal", LogLevel::fatal}}};
   const std::string lower = ascii_lower(text);
-  const bool one_case =
-      text == lower || std::none_of(text.begin(), text.end(), [](char c) { return c >= 'a' && c <= 'z'; });
   for (const auto& [name, level] : kLevels)
-    if (one_case && lower == name) return level;
+    if (lower == name) return level;
   return refuse(fmt::format("unrecognized level: {}", go_quote(text)));
 }
 
@@ -164,9 +163,10 @@ absl::Status check_bootstrap(ServerConfig& config) {
   if (std::any_of(discovery.endpoints.begin(), discovery.endpoints.end(), is_blank))
     return refuse("--discovery-endpoints must not contain empty endpoints");
   if (std::ranges::any_of(discovery.endpoints, [](const std::string& endpoint) {
-        return !endpoint.starts_with("unix") && endpoint.contains('@');
+        return !endpoint.starts_with("unix") && endpoint.find_first_of("@?") != std::string::npos;
       }))
-    return refuse("--discovery-endpoints must not contain a user; use --discovery-user and --discovery-password");
+    return refuse(
+        "--discovery-endpoints must not contain a user or parameters; use --discovery-user and --discovery-password");
   return absl::OkStatus();
 }
 
@@ -226,6 +226,36 @@ absl::Status replace_negative_durations(ServerConfig& config, Notices& notices) 
   return absl::OkStatus();
 }
 
+// Such small values come from a number that was meant in a larger unit. Those with which the member can't work are
+// refused.
+absl::Status check_units(ServerConfig& config, Notices& notices) {
+  constexpr int64_t kQuotaBytesMin = 32 << 10;  // an empty database takes about as much
+  constexpr uint64_t kRequestBytesMin = 128;
+  if (config.quota_backend_bytes > 0 && config.quota_backend_bytes <= kQuotaBytesMin)
+    return refuse(
+        fmt::format("--quota-backend-bytes is {0} bytes, which leaves no room for data; add a unit, such as "
+                    "{0}MiB or {0}GiB",
+                    config.quota_backend_bytes));
+  if (config.max_request_bytes > 0 && config.max_request_bytes <= kRequestBytesMin)
+    return refuse(
+        fmt::format("--max-request-bytes is {0} bytes, which hardly any request fits; add a unit, such as {0}MiB",
+                    config.max_request_bytes));
+  for (const ServerFlag& flag : flag_table()) {
+    const auto* field = std::get_if<env::Duration& (*)(ServerConfig&)>(&flag.field);
+    const env::Duration value = field != nullptr ? (*field)(config) : env::Duration::zero();
+    if (value <= env::Duration::zero() || value >= std::chrono::milliseconds(1)) continue;
+    const bool may_lack_unit = !config.config_file.empty();
+    const std::string text = fmt::format(
+        "--{} is only {}{}", flag.name, go_duration(value),
+        may_lack_unit ? "; a plain number in the configuration file is in nanoseconds, so add a unit such as s or m"
+                      : "");
+    if (flag.name.ends_with("-timeout") || flag.name.ends_with("-check-time") || flag.name == "grpc-keepalive-interval")
+      return refuse(text + "; it must be at least 1ms");
+    if (may_lack_unit) notices.push_back({LogLevel::warn, text, {}});
+  }
+  return absl::OkStatus();
+}
+
 absl::Status check_backup(const ServerConfig& config) {
   if (config.restore_url().empty() && !config.restore_from_backup.empty())
     return refuse("--restore-from-backup needs --backup-url or --restore-source");
@@ -246,15 +276,16 @@ absl::Status check_backup(const ServerConfig& config) {
 }
 
 // A plain number is in hours or revisions, depending on the mode. Anything else is a duration (etcd embed/etcd.go
-// parseCompactionRetention). In revision mode, a duration's nanoseconds are the number of revisions, as in etcd.
-absl::Status check_compaction(ServerConfig& config) {
+// parseCompactionRetention). In revision mode, etcd would take a duration's nanoseconds for revisions, and never compact.
+absl::Status check_compaction(ServerConfig& config, Notices& notices) {
+  config.auto_compaction_mode = ascii_lower(config.auto_compaction_mode);
   if (config.auto_compaction_mode.empty()) config.auto_compaction_mode = "periodic";  // as in etcd 3.5
   const std::string& mode = config.auto_compaction_mode;
   if (mode != "periodic" && mode != "revision")
     return refuse(fmt::format("unknown auto-compaction-mode {}", go_quote(mode)));
   Resolved& resolved = config.resolved;
   resolved.compaction_mode = mode == "periodic" ? CompactionMode::periodic : CompactionMode::revision;
-  std::string_view retention = config.auto_compaction_retention;
+  std::string_view retention = trim(config.auto_compaction_retention);
   if (retention.empty()) retention = "0";
   if (retention.starts_with('-'))
     return refuse(fmt::format("--auto-compaction-retention must not be negative (set to {})", retention));
@@ -266,14 +297,25 @@ absl::Status check_compaction(ServerConfig& config) {
       if (__builtin_mul_overflow(amount, int64_t{10}, &amount) ||
           __builtin_add_overflow(amount, int64_t{c - '0'}, &amount))
         return refuse(fmt::format("error parsing CompactionRetention: time: invalid duration {}", go_quote(retention)));
-    constexpr int64_t kHour = 3'600'000'000'000;
+    constexpr int64_t kHour = 3'600'000'000'000, kPlausibleHoursMax = 999;
+    if (mode == "periodic" && amount > kPlausibleHoursMax)
+      notices.push_back({LogLevel::warn,
+                         fmt::format("--auto-compaction-retention={} is in hours; for revisions, set "
+                                     "--auto-compaction-mode=revision",
+                                     retention),
+                         {}});
     if (mode == "periodic" && __builtin_mul_overflow(amount, kHour, &amount))
       return refuse(fmt::format("error parsing CompactionRetention: time: invalid duration {}", go_quote(retention)));
   } else {
-    const auto duration = parse_go_duration(retention);
+    const auto duration = parse_duration(retention);
     if (!duration.ok())
       return refuse(fmt::format("error parsing CompactionRetention: {}", std::string(duration.status().message())));
     amount = duration->count();
+    if (mode == "revision" && amount != 0)
+      return refuse(
+          fmt::format("--auto-compaction-retention={} is a duration, but --auto-compaction-mode=revision needs a "
+                      "number of revisions; set the mode to periodic, or the retention to a number",
+                      retention));
   }
   resolved.compaction_period = env::Duration(mode == "periodic" ? amount : 0);
   resolved.compaction_revisions = mode == "revision" ? amount : 0;
@@ -347,6 +389,7 @@ absl::Status validate_logging(ServerConfig& config) {
   const auto level = parse_log_level(config.log_level);
   if (!level.ok()) return level.status();
   config.resolved.log_level = *level;
+  config.log_format = ascii_lower(config.log_format);
   if (config.log_format != "json" && config.log_format != "console" && !config.log_format.empty())
     return refuse(fmt::format("unknown log format: {}, supported values json, console", config.log_format));
   config.resolved.log_format = config.log_format == "console" ? LogFormat::console : LogFormat::json;
@@ -379,9 +422,10 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   constexpr uint32_t kIoThreadsMax = 64;
   if (config.io_threads > kIoThreadsMax)
     return refuse(fmt::format("--io-threads must be at most {} (set to {})", kIoThreadsMax, config.io_threads));
+  RETURN_IF_ERROR(check_units(config, notices));
   RETURN_IF_ERROR(check_backup(config));
   RETURN_IF_ERROR(check_access(config));
-  if (auto status = check_compaction(config); !status.ok()) return status;
+  if (auto status = check_compaction(config, notices); !status.ok()) return status;
   if (auto status = check_features(config, notices); !status.ok()) return status;
   RETURN_IF_ERROR(replace_negative_durations(config, notices));
   if (auto status = validate_tls(config); !status.ok()) return status;
@@ -389,7 +433,8 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   if (!audit_rotation.ok())
     return refuse(fmt::format("--audit-log-rotation-json: {}", std::string(audit_rotation.status().message())));
   config.resolved.audit_log_rotation = *audit_rotation;
-  config.resolved.metrics = config.metrics == "extensive" ? MetricsDetail::extensive : MetricsDetail::basic;
+  config.resolved.metrics =
+      ascii_lower(config.metrics) == "extensive" ? MetricsDetail::extensive : MetricsDetail::basic;
   warn_of_unwise_values(config, notices);
   return absl::OkStatus();
 }

@@ -113,5 +113,22 @@ TEST(Table, AlignsCells) {
             "└──────────────────┴────────────┘\n");
 }
 
+TEST_F(FlagsTest, TakeUnits) {
+  uint64_t bytes = 0;
+  flags_.emplace_back("size", &bytes, "size in `BYTES`");
+  flags_.emplace_back("ttl", &limit_, "`SECONDS` to live");
+  EXPECT_THAT(parse({"--size=2Ki", "--ttl=2m", "--timeout=1d"}), ElementsAre());
+  EXPECT_EQ(bytes, 2048u);
+  EXPECT_EQ(limit_, 120);
+  EXPECT_EQ(timeout_, std::chrono::hours(24));
+  EXPECT_THAT(parse({"--limit=2k"}), ElementsAre(testing::HasSubstr("invalid syntax")));
+}
+
+TEST_F(FlagsTest, RepeatNoSecrets) {
+  parse({"--endpoints=https://ann:pw@h:1,unix:///a@b"});
+  EXPECT_THAT(endpoints_, ElementsAre("https://(secret)@h:1", "unix:///a@b"));
+  EXPECT_THAT(parse({"-password=pw"}), ElementsAre("unknown shorthand flag: 'p' in -password=(secret)"));
+}
+
 }  // namespace
 }  // namespace holdfast::cli

@@ -92,7 +92,7 @@ TEST(CommandLine, KeepsVariablesThatProtectSomething) {
                                           {"ETCD_BACKUP_URL", "s3://b/p"},
                                           {"ETCD_RESTORE_FROM_BACKUP", "latest"},
                                           {"ETCD_MEMBERS_FILE", "/m"},
-                                          {"ETCD_LIMIT_PROPOSED_BYTES", "1G"},
+                                          {"ETCD_LIMIT_PROPOSED_BYTES", "lots"},
                                           {"ETCD_ENABLE_CONSOLE", "no"},
                                           {"ETCD_PROXY", "on"}})
     EXPECT_NE(run({}, {variable}).error, "") << variable.first;
@@ -176,7 +176,8 @@ TEST(CommandLine, FlagErrorsExitWithStatusTwo) {
       {{"--max-concurrent-streams=4294967296"},
        "invalid value \"4294967296\" for flag -max-concurrent-streams: strconv.ParseUint: parsing "
        "\"4294967296\": value out of range"},
-      {{"--grpc-keepalive-timeout=5"}, "invalid value \"5\" for flag -grpc-keepalive-timeout: parse error"},
+      {{"--grpc-keepalive-timeout=5"},
+       "invalid value \"5\" for flag -grpc-keepalive-timeout: time: missing unit in duration \"5\""},
       {{"--listen-client-urls=tcp://x:1"},
        "invalid value \"tcp://x:1\" for flag -listen-client-urls: URL scheme must be http, https, "
        "unix, or unixs: tcp://x:1"},

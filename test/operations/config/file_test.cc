@@ -172,8 +172,8 @@ TEST(ConfigFile, AnEmptyMisplacedKeyProtectsNothing) {
 }
 
 TEST(ConfigFile, OtherUnknownKeysGetAWarningWithTheNearestName) {
-  EXPECT_EQ(warnings("max_cluster_version: '3.6'"),
-            R"("max_cluster_version""did you mean `max-cluster-version` at the top level?"1)");
+  EXPECT_EQ(warnings("max-clustr-version: '3.6'"),
+            R"("max-clustr-version""did you mean `max-cluster-version` at the top level?"1)");
   EXPECT_EQ(warnings("metadata: {name: x}"), R"("metadata""remove it"1)");
   EXPECT_EQ(warnings("name: a\nname: b"), R"("name""keep one, or put `<<` first"2)");
   EXPECT_NE(warnings("peer-transport-security: {ca-file: , peer-client-cert-auth: true, trusted-ca-file: /ca}"), "");
@@ -241,8 +241,8 @@ TEST(ConfigFile, KeysOfOlderEtcdsWorkAndNameTheirSuccessors) {
 TEST(ConfigFile, WrongTypes) {
   EXPECT_EQ(file_error("name: a\nmax-wals: '5'\nmax-snapshots: 1"),
             "line 2: max-wals must be a non-negative integer, without quotes or a unit");
-  // Durations are numbers of nanoseconds (TRP-61).
-  EXPECT_NE(file_error("grpc-keepalive-timeout: 5s").find("nanoseconds"), std::string::npos);
+  EXPECT_EQ(file_error("grpc-keepalive-timeout: '5'"),
+            "line 1: grpc-keepalive-timeout: time: missing unit in duration \"5\"");
   EXPECT_NE(file_error("pre-vote: 'true'").find("true or false"), std::string::npos);
   EXPECT_NE(file_error("pre-vote: 1").find("true or false"), std::string::npos);
   EXPECT_NE(file_error("name: [a]").find("a single string"), std::string::npos);

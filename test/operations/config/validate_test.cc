@@ -54,8 +54,9 @@ TEST(Validate, OneWayToBootstrap) {
             "both --discovery-token and --discovery-endpoints must be set");
   EXPECT_EQ(error({{"initial-cluster", ""}, {"discovery-endpoints", "a, "}, {"discovery-token", "t"}}),
             "--discovery-endpoints must not contain empty endpoints");
-  EXPECT_EQ(error({{"initial-cluster", ""}, {"discovery-token", "t"}, {"discovery-endpoints", "ann:hunter2@a:1"}}),
-            "--discovery-endpoints must not contain a user; use --discovery-user and --discovery-password");
+  EXPECT_EQ(
+      error({{"initial-cluster", ""}, {"discovery-token", "t"}, {"discovery-endpoints", "ann:hunter2@a:1"}}),
+      "--discovery-endpoints must not contain a user or parameters; use --discovery-user and --discovery-password");
   EXPECT_EQ(error({{"discovery-fallback", "proxy"}}), error({}));  // as in etcd 3.5
   ServerConfig config = default_config();
   config.initial_cluster_state = "old";  // possible in a file

@@ -36,23 +36,6 @@ TEST(GoValues, Integers) {
   EXPECT_EQ(text_of(parse_go_int("--1").status()), "parse error");
 }
 
-TEST(GoValues, Durations) {
-  using namespace std::chrono_literals;
-  EXPECT_EQ(parse_go_duration("5s").value(), 5s);
-  EXPECT_EQ(parse_go_duration("1h2m3.5s").value(), 1h + 2min + 3500ms);
-  EXPECT_EQ(parse_go_duration("0").value(), 0s);
-  EXPECT_EQ(parse_go_duration("-1.5ms").value(), -1500us);
-  EXPECT_EQ(parse_go_duration(".5us").value(), 500ns);
-  EXPECT_EQ(parse_go_duration("1.s").value(), 1s);
-  EXPECT_EQ(parse_go_duration("3\xC2\xB5s").value(), 3us);
-  EXPECT_EQ(parse_go_duration("9223372036854775807ns").value().count(), INT64_MAX);
-  EXPECT_EQ(parse_go_duration("-9223372036854775808ns").value().count(), INT64_MIN);
-  EXPECT_EQ(text_of(parse_go_duration("10").status()), "time: missing unit in duration \"10\"");
-  EXPECT_EQ(text_of(parse_go_duration("1d").status()), "time: unknown unit \"d\" in duration \"1d\"");
-  for (const char* bad : {"", "s", ".s", "-", "9223372036854775808ns", "3000000h"})
-    EXPECT_EQ(text_of(parse_go_duration(bad).status()), "time: invalid duration " + go_quote(bad));
-}
-
 TEST(GoValues, DurationText) {
   using namespace std::chrono_literals;
   EXPECT_EQ(go_duration(0s), "0s");
