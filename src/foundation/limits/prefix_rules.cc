@@ -9,6 +9,7 @@
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/kubernetes_magic.h"
+#include "base/quantities.h"
 #include "base/text.h"
 #include "base/wire.h"
 #include "fmt/format.h"
@@ -18,7 +19,8 @@ namespace holdfast::limits {
 namespace {
 
 constexpr size_t kRulesMax = 4000, kPatternBytesMax = 1024, kWildcardsMax = 4, kReservedMax = 32;
-constexpr double kWeightMin = 0.01, kWeightMax = 100, kLimitMax = 1e18;
+constexpr double kWeightMin = 0.01, kWeightMax = 100;
+constexpr int64_t kLimitMax = 1'000'000'000'000'000'000;
 
 // Without limits where only the control plane and kubelets write, because their size depends on that of the cluster.
 constexpr std::pair<std::string_view, int64_t> kKubernetesPreset[] = {
@@ -60,22 +62,6 @@ double take_number(std::string_view& text) {
   return number;
 }
 
-// A number without a unit was probably meant as megabytes.
-absl::Status parse_limit(std::string_view text, PrefixRule& rule) {
-  constexpr std::pair<std::string_view, double> kUnits[] = {{"b", 1},        {"kb", 1e3},     {"mb", 1e6},
-                                                            {"gb", 1e9},     {"tb", 1e12},    {"kib", 0x1p10},
-                                                            {"mib", 0x1p20}, {"gib", 0x1p30}, {"tib", 0x1p40}};
-  const double number = take_number(text);
-  std::string unit = ascii_lower(text);
-  if (!unit.empty() && !unit.ends_with('b')) unit += 'b';
-  for (const auto& [name, factor] : kUnits)
-    if (unit == name && number >= 0 && number * factor <= kLimitMax) {
-      rule.limit_bytes = std::llround(number * factor);
-      return absl::OkStatus();
-    }
-  return invalid_argument("a limit needs a number and its unit, such as limit=500MB or limit=2GiB");
-}
-
 absl::Status parse_pattern(PrefixRule& rule) {
   const std::string& pattern = rule.pattern;
   if (pattern.starts_with("limit=") || pattern.starts_with("weight="))
@@ -115,7 +101,11 @@ absl::StatusOr<PrefixRule> parse_rule(const std::vector<std::string>& words) {
       if (rule.parts.size() > 1) return invalid_argument("a reserved prefix can't have a wildcard");
       rule.is_reserved = true;
     } else if (name == "limit") {
-      RETURN_IF_ERROR(parse_limit(value, rule));
+      const std::string with_next = fmt::format("{} {}", value, i + 1 < words.size() ? words[i + 1] : "");
+      const bool has_separate_unit = !parse_size(value).ok() && parse_size(with_next).ok();
+      if (has_separate_unit) ++i;
+      ASSIGN_OR_RETURN(rule.limit_bytes, parse_size(has_separate_unit ? with_next : value));
+      if (rule.limit_bytes > kLimitMax) return invalid_argument("the limit is too large");
     } else if (name == "weight") {
       rule.weight = take_number(value);
       if (!value.empty() || std::isnan(rule.weight) || rule.weight < kWeightMin || rule.weight > kWeightMax)
@@ -187,13 +177,11 @@ int64_t PrefixRule::headroom(WriteKind kind) const {
 }
 
 absl::StatusOr<PrefixRules> PrefixRules::parse(std::string_view text) {
-  if (constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf"; text.starts_with(kByteOrderMark))
-    text.remove_prefix(kByteOrderMark.size());
   PrefixRules rules;
   int number = 0;
   for (const absl::string_view line : absl::StrSplit(absl::string_view(text.data(), text.size()), '\n')) {
     ++number;
-    std::vector<std::string> words = absl::StrSplit(line, absl::ByAnyChar(" \t\r"), absl::SkipEmpty());
+    std::vector<std::string> words = absl::StrSplit(line, absl::ByAnyChar(" \t"), absl::SkipEmpty());
     words.erase(std::ranges::find_if(words, [](const std::string& word) { return word.starts_with('#'); }),
                 words.end());
     if (words.empty()) continue;

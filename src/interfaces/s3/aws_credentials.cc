@@ -4,6 +4,7 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "env/text_file.h"
 #include "fmt/format.h"
 #include "json/reader.h"
 
@@ -75,8 +76,9 @@ absl::StatusOr<AwsSettings> AwsSettings::load(env::FileSystem& files, const Read
   for (const auto& [name, usual] :
        {std::pair("AWS_CONFIG_FILE", "/.aws/config"), std::pair("AWS_SHARED_CREDENTIALS_FILE", "/.aws/credentials")}) {
     const std::string given = variable(name);
-    const auto text = env::read_file(files, given.empty() ? variable("HOME") + usual : given, kFileBytesMax);
-    if (!text.ok() && !given.empty()) return invalid_argument(fmt::format("{}: {}", name, message(text.status())));
+    const auto text = env::read_text_file(files, given.empty() ? variable("HOME") + usual : given, kFileBytesMax);
+    if (!text.ok() && (!given.empty() || absl::IsInvalidArgument(text.status())))
+      return invalid_argument(fmt::format("{}: {}", name, message(text.status())));
     for (const std::string& section : {profile, "profile " + profile})
       is_found |= settings.add_section(text.value_or(""), section);
   }
@@ -173,7 +175,7 @@ absl::StatusOr<std::string> fetch_credentials(BlockingHttp& client, const std::s
 
 absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, const std::string& token_file,
                                                        const std::string& region) {
-  const absl::StatusOr<std::string> token = env::read_file(files_, token_file, kFileBytesMax);
+  const absl::StatusOr<std::string> token = env::read_text_file(files_, token_file, kFileBytesMax);
   RETURN_IF_ERROR(token.status());
   std::string url = variable_("AWS_ENDPOINT_URL_STS");
   if (url.empty()) url = "https://" + aws_host("sts", region);
@@ -197,7 +199,7 @@ absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, 
 absl::StatusOr<AccessKey> CredentialChain::query_container(const std::string& url) {
   const std::string file = variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
   const absl::StatusOr<std::string> token =
-      file.empty() ? variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN") : env::read_file(files_, file, kFileBytesMax);
+      file.empty() ? variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN") : env::read_text_file(files_, file, kFileBytesMax);
   RETURN_IF_ERROR(token.status());
   http::HttpClientRequest request;
   if (!token->empty()) request.fields.emplace_back("authorization", trim(*token));

@@ -6,6 +6,7 @@
 #include "absl/time/time.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "env/text_file.h"
 #include "fmt/format.h"
 #include "json/reader.h"
 #include "s3/remote_store.h"
@@ -176,7 +177,7 @@ class AzureStore final : public RemoteStore {
       return fetch_credentials(http_, host + "/metadata/identity/oauth2/token?" + encode_query(query),
                                {.fields = {{"metadata", "true"}}});
     }
-    const absl::StatusOr<std::string> assertion = env::read_file(parts_.files, file, 1 << 20);
+    const absl::StatusOr<std::string> assertion = env::read_text_file(parts_.files, file, 1 << 20);
     RETURN_IF_ERROR(assertion.status());
     const Query form{{"client_assertion", std::string(trim(*assertion))},
                      {"client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"},
@@ -206,7 +207,12 @@ class AzureStore final : public RemoteStore {
 
 absl::StatusOr<std::unique_ptr<RemoteStore>> open_azure_container(BucketUrl url, const StoreParts& parts) {
   const ReadVariable& variable = parts.variable;
-  const std::string connection = variable("AZURE_STORAGE_CONNECTION_STRING");
+  std::string connection = variable("AZURE_STORAGE_CONNECTION_STRING");
+  if (const std::string file = variable("AZURE_STORAGE_CONNECTION_STRING_FILE"); connection.empty() && !file.empty()) {
+    ASSIGN_OR_RETURN(const std::string text, env::read_text_file(parts.files, file, 1 << 20));
+    connection = trim(text);
+    if (connection.empty()) return invalid_argument(fmt::format("{} has no connection string", file));
+  }
   const auto setting = [&](const char* in_connection, const char* name) {
     return connection.empty() ? variable(name) : connection_setting(connection, in_connection);
   };

@@ -2,6 +2,7 @@
 #include "absl/strings/str_replace.h"
 #include "backup/catalog.h"
 #include "base/errors.h"
+#include "base/quantities.h"
 #include "fmt/format.h"
 #include "s3/remote_store.h"
 
@@ -26,8 +27,8 @@ bool add_versions(const XmlTexts& page, int64_t as_of, ObjectVersions& versions)
     const auto keys = page.all(at + "Key"), ids = page.all(at + "VersionId"), times = page.all(at + "LastModified");
     if (ids.size() != keys.size() || times.size() != keys.size()) return false;
     for (size_t i = 0; i < keys.size(); ++i) {
-      const std::optional<int64_t> time = backup::parse_time(times[i]);
-      if (!time) return false;
+      const absl::StatusOr<int64_t> time = parse_time(times[i]);
+      if (!time.ok()) return false;
       ObjectVersion& last = versions[keys[i]];
       // AWS has whole seconds. Names aren't reused, so a marker follows a version of the same second.
       if (*time <= as_of && (*time > last.time || (*time == last.time && is_marker)))

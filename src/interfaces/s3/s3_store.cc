@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
-#include "backup/catalog.h"
 #include "base/errors.h"
+#include "base/quantities.h"
 #include "base/text.h"
 #include "base/url.h"
 #include "fmt/format.h"
@@ -25,7 +25,9 @@ absl::Status read_parameters(std::string_view text, const UrlParameters& paramet
     if (found == parameters.end()) {
       std::string known;
       for (const auto& parameter : parameters) known.append(known.empty() ? "" : ", ").append(parameter.first);
-      return invalid_argument(fmt::format("unknown parameter {}; there are {}", go_quote(name), known));
+      const bool may_be_secret = pair.size() <= name.size() + 2;  // without a value, or base64
+      return invalid_argument(
+          fmt::format("unknown parameter{}; there are {}", may_be_secret ? "" : " " + go_quote(name), known));
     }
     if (pair.size() <= name.size() + 1 || !found->second->empty())
       return invalid_argument(fmt::format("the parameter {} needs exactly one value", name));
@@ -51,9 +53,10 @@ absl::Status parse_parameters(std::string_view text, BucketUrl& url) {
   if (!url.sse.empty() && url.sse != "AES256" && url.sse != "aws:kms")
     return invalid_argument("sse must be AES256 or aws:kms");
   if (!url.sse_kms_key_id.empty() && url.sse != "aws:kms") return invalid_argument("sse-kms-key-id needs sse=aws:kms");
-  url.as_of = backup::parse_time(as_of);
-  if (!as_of.empty() && !url.as_of)
-    return invalid_argument("as-of must be a time with a time zone, such as 2026-12-25T10:00:00Z");
+  if (as_of.empty()) return absl::OkStatus();
+  const absl::StatusOr<int64_t> time = parse_time(as_of);
+  if (!time.ok()) return invalid_argument(fmt::format("as-of must be a time: {}", message(time.status())));
+  url.as_of = *time;
   return absl::OkStatus();
 }
 

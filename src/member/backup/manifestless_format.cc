@@ -6,6 +6,7 @@
 #include <charconv>
 #include <utility>
 
+#include "backup/key_file.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -134,8 +135,7 @@ absl::StatusOr<Header> read_header(ObjectStore& store, const std::string& name) 
 
 absl::StatusOr<std::string> choose_key(const Header& header, const UserKeys& keys, const std::string& name) {
   if (header.key == 0 && keys.empty()) return "";
-  for (const std::string& key : keys)
-    if (key_id({key}) == header.key) return key;
+  if (const std::optional<std::string> key = find_key(keys, header.key)) return *key;
   return absl::UnauthenticatedError(
       header.key == 0
           ? fmt::format("the object {} isn't encrypted, so it can be imported only without --backup-key-file", name)

@@ -6,6 +6,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
+#include "backup/key_file.h"
 #include "backup/manifestless_format.h"
 #include "base/check.h"
 #include "base/crc32c.h"
@@ -61,22 +62,17 @@ std::string random_key(env::SecretRandom& random) {
   return key;
 }
 
-const std::string* find_key(const UserKeys& keys, uint64_t id) {
-  const auto found = std::ranges::find_if(keys, [&](const std::string& key) { return key_id({key}) == id; });
-  return found == keys.end() ? nullptr : &*found;
-}
-
 std::string with_checksum(const std::string& json, const std::string& secrets) {
   return fmt::format("{}\n{}\n{:08x}\n", json, secrets, crc32c_extend(0, json + secrets));
 }
 
-std::string encode_manifest(const Repository& repository, const std::string& name, const std::string* key) {
+std::string encode_manifest(const Repository& repository, const std::string& name,
+                            const std::optional<std::string>& key) {
   const std::string json = json::write_record(repository.manifest);
   std::string secrets = repository.keys.names;
   for (const std::string& each : repository.keys.data) secrets += each;
-  CHECK((key == nullptr) == repository.keys.data.empty());
-  if (key != nullptr)
-    CHECK(run_cipher(Direction::encrypt, derive_key(*key, name + json), 0, secrets.append(kTagBytes, '\0')));
+  CHECK(!key == repository.keys.data.empty());
+  if (key) CHECK(run_cipher(Direction::encrypt, derive_key(*key, name + json), 0, secrets.append(kTagBytes, '\0')));
   return with_checksum(json, absl::Base64Escape(secrets));
 }
 
@@ -108,7 +104,7 @@ absl::StatusOr<Repository> read_manifest(ObjectStore& store, const ManifestName&
   if (manifest->format > Manifest().format)
     return absl::UnimplementedError("the backup needs a later version of Holdfast");
   Repository repository{.manifest = *manifest, .generation = name.generation};
-  if (const std::string* key = find_key(keys, manifest->key)) {
+  if (const std::optional<std::string> key = find_key(keys, manifest->key)) {
     if (!run_cipher(Direction::decrypt, derive_key(*key, name.name + lines[0]), 0, secrets)) return corrupt;
     secrets.resize(secrets.size() - kTagBytes);
   } else if (manifest->key != 0 || !keys.empty()) {
@@ -156,19 +152,6 @@ absl::Status deleted_backup() {
 }
 
 }  // namespace
-
-absl::StatusOr<UserKeys> load_keys(env::FileSystem& files, const std::string& paths) {
-  UserKeys keys;
-  for (const std::string& path : paths.empty() ? std::vector<std::string>() : absl::StrSplit(paths, ',')) {
-    const absl::StatusOr<std::string> text = env::read_file(files, path, 64 << 10);
-    if (!text.ok()) return invalid_argument(fmt::format("--backup-key-file: {}", message(text.status())));
-    if (keys.emplace_back(trim(*text)).size() < kKeyBytes)
-      return invalid_argument(
-          fmt::format("--backup-key-file: {} has fewer than {} characters; generate a key with `openssl rand -hex 32`",
-                      path, kKeyBytes));
-  }
-  return keys;
-}
 
 uint64_t key_id(const UserKeys& keys) { return keys.empty() ? 0 : short_mac(keys.front(), "key ID") | 1; }
 
@@ -256,8 +239,8 @@ void rotate_key(Repository& repository, const UserKeys& keys, env::SecretRandom&
 absl::Status update_repository(ObjectStore& store, Repository& repository, const UserKeys& keys,
                                env::SecretRandom& random) {
   absl::Status conflict = absl::AbortedError("another member is changing the manifest");
-  const std::string* const key = find_key(keys, repository.manifest.key);
-  if (key == nullptr && repository.manifest.key != 0) return wrong_key(repository.manifest.key, keys);
+  const std::optional<std::string> key = find_key(keys, repository.manifest.key);
+  if (!key && repository.manifest.key != 0) return wrong_key(repository.manifest.key, keys);
   auto names = list_manifests(store);
   RETURN_IF_ERROR(names.status());
   const uint64_t highest = highest_generation(repository, *names, false);

@@ -14,12 +14,10 @@ absl::StatusOr<membership::InitialCluster> parse_members_file(std::string_view t
   membership::InitialCluster list;
   std::set<std::string> seen;
   int number = 0;
-  if (constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf"; text.starts_with(kByteOrderMark))
-    text.remove_prefix(kByteOrderMark.size());
   for (const absl::string_view line : absl::StrSplit(absl::string_view(text.data(), text.size()), '\n')) {
     ++number;
     const std::vector<std::string> pairs =
-        absl::StrSplit(line.substr(0, line.find('#')), absl::ByAnyChar(", \t\r"), absl::SkipEmpty());
+        absl::StrSplit(line.substr(0, line.find('#')), absl::ByAnyChar(", \t"), absl::SkipEmpty());
     for (const std::string& pair : pairs) {
       const auto refuse = [&](std::string_view why) {
         return invalid_argument(fmt::format("line {}: {}", number, why));

@@ -8,6 +8,7 @@
 #include "base/advice.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "env/text_file.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "tls/parsed_certificate.h"
@@ -40,7 +41,7 @@ absl::StatusOr<CertificateDirectory> CertificateDirectory::open(const Parts& par
 
 absl::StatusOr<std::string> CertificateDirectory::read(const std::string& path) {
   constexpr uint64_t kFileBytesMax = 1 << 20;
-  return env::read_file(parts_.files, path, kFileBytesMax);
+  return env::read_text_file(parts_.files, path, kFileBytesMax);
 }
 
 // A member may use the file where it is, so the file keeps its owner.

@@ -18,7 +18,7 @@ namespace {
 absl::StatusOr<std::string> host_of(const std::string& given) {
   const Url url = split_url(given);
   if (!url.user.empty() || (!url.path.empty() && url.scheme.empty()))
-    return invalid_argument(fmt::format("{} isn't a host name or IP address", go_quote(given)));
+    return invalid_argument(fmt::format("{} isn't a host name or IP address", go_quote(without_url_secrets(given))));
   std::string host = ascii_lower(url.hostname());
   for (const int family : {AF_INET, AF_INET6}) {
     in6_addr address{};
@@ -31,7 +31,7 @@ absl::StatusOr<std::string> host_of(const std::string& given) {
   const std::string_view name = std::string_view(host).substr(host.starts_with("*.") ? 2 : 0);
   const auto is_plain = [](unsigned char c) { return std::isalnum(c) != 0 || c == '.' || c == '-' || c == '_'; };
   if (!std::ranges::all_of(name, is_plain) || name.find_first_not_of("0123456789.") == std::string_view::npos)
-    return invalid_argument(fmt::format("{} isn't a host name or IP address", go_quote(given)));
+    return invalid_argument(fmt::format("{} isn't a host name or IP address", go_quote(without_url_secrets(given))));
   return host;
 }
 
@@ -51,7 +51,7 @@ absl::StatusOr<CertificateDirectory::Members> parse_members(const std::vector<st
   for (const std::string& pair : pairs) {
     const size_t equals = pair.find('=');
     if (equals == std::string::npos)
-      return invalid_argument(fmt::format("--members takes NAME=HOST, not {}", go_quote(pair)));
+      return invalid_argument(fmt::format("--members takes NAME=HOST, not {}", go_quote(without_url_secrets(pair))));
     RETURN_IF_ERROR(check_name(pair.substr(0, equals)));
     ASSIGN_OR_RETURN(std::string host, host_of(pair.substr(equals + 1)));
     std::vector<std::string>& hosts = members[pair.substr(0, equals)];

@@ -16,9 +16,9 @@ namespace {
 // Only warns, because an existing backup may need the key.
 void check_key_file(const std::string& path, env::FileSystem& files, CheckReport& report) {
   constexpr size_t kDistinctCharactersMin = 8;  // 32 random hex digits nearly always have more
-  for (const std::string& key : backup::load_keys(files, path).value_or(backup::UserKeys()))
-    if (std::set(key.begin(), key.end()).size() < kDistinctCharactersMin)
-      report.warning(fmt::format("the key in {} is easy to guess; generate one with `openssl rand -hex 32`", path));
+  const backup::UserKeys keys = backup::load_keys(files, path).value_or(backup::UserKeys());
+  if (!keys.empty() && std::set(keys[0].begin(), keys[0].end()).size() < kDistinctCharactersMin)
+    report.warning(fmt::format("the key in {} is easy to guess; generate one with `openssl rand -hex 32`", path));
   if (struct stat info{}; ::stat(path.c_str(), &info) == 0 && (info.st_mode & S_IROTH) != 0)
     report.warning(fmt::format("all users can read the key in {}; set its mode to 600", path));
 }

@@ -107,7 +107,8 @@ std::string fingerprint(const tls::Certificates& certificates) {
 }  // namespace
 
 std::vector<std::string> named_files(const config::ServerConfig& config) {
-  std::vector<std::string> paths = {config.config_file, config.backup_key_file, config.root_password_file};
+  std::vector<std::string> paths = {config.config_file, config.backup_key_file, config.root_password_file,
+                                    config.discovery.password_file};
   for (const config::TlsFiles& tls : {config.client_tls, config.peer_tls})
     std::ranges::move(paths_of(tls), std::back_inserter(paths));
   if (const auto token = auth::parse_token_settings(config.auth_token); token.ok())

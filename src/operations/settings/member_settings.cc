@@ -5,13 +5,14 @@
 #include <cstdlib>
 
 #include "api/quota.h"
-#include "auth/password.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
 #include "base/permanent_error.h"
+#include "base/quantities.h"
 #include "cluster/desired_members.h"
 #include "cluster/member_status.h"
-#include "config/go_values.h"
+#include "config/secrets.h"
+#include "env/text_file.h"
 #include "fmt/format.h"
 #include "http/http.h"
 #include "limits/prefix_rules.h"
@@ -55,6 +56,9 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.data_dir = config.data_dir;
   member.wal_dir = config.wal_dir;
   auto cluster = membership::parse_initial_cluster(config.initial_cluster);
+  if (const std::string shown = without_url_secrets(config.initial_cluster);
+      !cluster.ok() && shown != config.initial_cluster)
+    return invalid_argument(fmt::format("--initial-cluster={} must have URLs without users or parameters", shown));
   if (!cluster.ok()) return cluster.status();
   member.initial_cluster = *std::move(cluster);
   member.initial_cluster_token = config.initial_cluster_token;
@@ -71,7 +75,7 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
     member.read_members_file = [path = config.members_file] {
       constexpr uint64_t kBytesMax = 64 << 10;
       os::PosixFileSystem files;
-      return env::read_file(files, path, kBytesMax);
+      return env::read_text_file(files, path, kBytesMax);
     };
     // For the checks and repairs at startup.
     member.initial_cluster =
@@ -81,7 +85,7 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
     member.read_prefix_rules = [path = config.prefix_quotas_file] {
       constexpr uint64_t kBytesMax = 1 << 20;
       os::PosixFileSystem files;
-      return env::read_file(files, path, kBytesMax);
+      return env::read_text_file(files, path, kBytesMax);
     };
     const absl::StatusOr<std::string> text = member.read_prefix_rules();
     if (const absl::Status status = text.ok() ? limits::PrefixRules::parse(*text).status() : text.status();
@@ -163,12 +167,12 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
   member.bcrypt_cost = static_cast<int>(std::min<uint64_t>(config.bcrypt_cost, INT_MAX));
   member.auth_token_ttl = std::chrono::seconds(std::min<uint64_t>(config.auth_token_ttl_seconds, UINT32_MAX));
   if (!config.root_password_file.empty()) {
-    const absl::StatusOr<std::string> password = auth::read_password_file(files, config.root_password_file);
+    const auto password = config::read_password_file(files, config.root_password_file);
     if (!password.ok()) return invalid_argument(fmt::format("--root-password-file: {}", message(password.status())));
     if (config.auth_token.empty() && !config.client_tls.client_cert_auth)
       return make_permanent(
           invalid_argument("--root-password-file needs --auth-token or --client-cert-auth, or nobody could log in"));
-    member.root_password = *password;
+    member.root_password = password->text;
   }
   const auto invalid = [](const absl::Status& reason) {
     return invalid_argument(fmt::format("--auth-token: {}", message(reason)));
@@ -178,18 +182,22 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
   member.auth_token_type = settings->type;
   if (settings->type != "jwt") return absl::OkStatus();
   constexpr uint64_t kKeyFileBytesMax = 1 << 20;
+  // Such a secret is the file's exact bytes, also for etcd members and for whoever else issues tokens.
+  const bool is_hmac = std::ranges::any_of(settings->options, [](const auto& option) {
+    return option.first == "sign-method" && option.second.starts_with("HS");
+  });
   for (const auto& [name, value] : settings->options) {
     if (name == "sign-method") {
       member.jwt.sign_method = value;
     } else if (name == "ttl") {
       if (value.empty()) continue;
-      const auto ttl = config::parse_go_duration(value);
+      const auto ttl = parse_duration(value);
       if (!ttl.ok()) return invalid(ttl.status());
       if (*ttl < env::Duration::zero()) return invalid(invalid_argument("ttl must not be negative"));
       member.jwt.ttl = *ttl;
     } else if (name == "pub-key" || name == "priv-key") {
       if (value.empty()) continue;
-      auto key = env::read_file(files, value, kKeyFileBytesMax);
+      auto key = (is_hmac ? env::read_file : env::read_text_file)(files, value, kKeyFileBytesMax);
       if (!key.ok()) return invalid(key.status());
       (name == "pub-key" ? member.jwt.public_key : member.jwt.private_key) = *std::move(key);
     } else {

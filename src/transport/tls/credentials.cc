@@ -11,9 +11,10 @@
 #include <system_error>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "base/decode_text.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -51,27 +52,30 @@ absl::StatusOr<T> parse_file(std::string_view what, const std::string& path,
 }
 
 struct PemBlocks {
-  std::vector<std::string> contents;
+  std::vector<std::string> contents = {};
   size_t begun = 0;  // including malformed ones
+  absl::Status encoding;
 };
 
 // Decodes the PEM blocks whose type ends with `suffix`. Unlike OpenSSL's decoder, and like Go's, it allows blank lines, and
 // skips malformed blocks.
-PemBlocks decode_pem(std::string_view text, std::string_view suffix) {
-  constexpr std::string_view kBegin = "-----BEGIN ", kByteOrderMark = "\xef\xbb\xbf";
-  if (text.starts_with(kByteOrderMark)) text.remove_prefix(kByteOrderMark.size());
-  PemBlocks blocks;
+PemBlocks decode_pem(std::string_view bytes, std::string_view suffix) {
+  constexpr std::string_view kBegin = "-----BEGIN ";
+  const absl::StatusOr<std::string> decoded = decode_text(bytes);
+  PemBlocks blocks{.encoding = decoded.status()};
+  // Joined files may lack a line break.
+  const std::string text = absl::StrReplaceAll(decoded.value_or(""), {{"----------BEGIN ", "-----\n-----BEGIN "}});
   std::string end, base64;  // `end` is empty outside a wanted block
-  for (const absl::string_view piece : absl::StrSplit(absl::string_view(text.data(), text.size()), '\n')) {
-    const std::string line(absl::StripTrailingAsciiWhitespace(piece));
+  for (const absl::string_view piece : absl::StrSplit(text, '\n')) {
+    const std::string line(piece);
     if (line.starts_with(kBegin)) {
       end = line.ends_with(fmt::format("{}-----", suffix)) ? "-----END " + line.substr(kBegin.size()) : "";
       blocks.begun += end.empty() ? 0 : 1;
       base64.clear();
     } else if (line != end && !end.empty()) {
       base64 += line;
-    } else if (std::string bytes; !std::exchange(end, "").empty() && absl::Base64Unescape(base64, &bytes)) {
-      blocks.contents.push_back(std::move(bytes));
+    } else if (std::string der; !std::exchange(end, "").empty() && absl::Base64Unescape(base64, &der)) {
+      blocks.contents.push_back(std::move(der));
     }
   }
   return blocks;
@@ -93,7 +97,9 @@ std::string hex_of(const ASN1_INTEGER* number) {
 }
 
 absl::StatusOr<std::shared_ptr<EVP_PKEY>> parse_private_key(std::string_view pem) {
-  for (std::string_view der : decode_pem(pem, "PRIVATE KEY").contents)
+  const PemBlocks blocks = decode_pem(pem, "PRIVATE KEY");
+  RETURN_IF_ERROR(blocks.encoding);
+  for (std::string_view der : blocks.contents)
     if (EVP_PKEY* key = take_der(der, d2i_AutoPrivateKey)) return std::shared_ptr<EVP_PKEY>(key, EVP_PKEY_free);
   return invalid_argument(pem.contains("ENCRYPTED") ? "it is an encrypted key"
                                                     : "it contains no private key in PEM format");
@@ -174,7 +180,9 @@ absl::StatusOr<Credentials::Authorities> read_authorities(const std::string& pat
 
 absl::StatusOr<Certificates> parse_certificates(std::string_view pem) {
   Certificates certificates;
-  for (const std::string& der : decode_pem(pem, "CERTIFICATE").contents) {
+  const PemBlocks blocks = decode_pem(pem, "CERTIFICATE");
+  RETURN_IF_ERROR(blocks.encoding);
+  for (const std::string& der : blocks.contents) {
     const auto certificate = decode_certificate(der);
     RETURN_IF_ERROR(certificate.status());
     certificates.push_back(*certificate);
@@ -184,13 +192,14 @@ absl::StatusOr<Certificates> parse_certificates(std::string_view pem) {
 }
 
 absl::StatusOr<SerialNumbers> parse_revocation_lists(std::string_view bytes) {
+  constexpr char kSequence = 0x30;  // begins DER
   PemBlocks blocks = decode_pem(bytes, "X509 CRL");
+  if (!bytes.starts_with(kSequence)) RETURN_IF_ERROR(blocks.encoding);
   if (blocks.contents.size() != blocks.begun) return invalid_argument("a PEM block is truncated or malformed");
   if (blocks.begun == 0) blocks.contents.emplace_back(bytes);
   SerialNumbers revoked;
   for (std::string_view der : blocks.contents) {
     // Like Go, this ignores padding after a list, such as a newline.
-    constexpr char kSequence = 0x30;
     do {
       const std::unique_ptr<X509_CRL, decltype(&X509_CRL_free)> list(take_der(der, d2i_X509_CRL), X509_CRL_free);
       if (list == nullptr) return invalid_argument(take_tls_error());

@@ -33,12 +33,13 @@ TEST(PrefixRules, EachPrefixOfAKeyHasItsMostSpecificRule) {
 TEST(PrefixRules, AWrongRuleIsRefusedWithItsLine) {
   for (const std::string rule : {"preset k8s",      "/*/ reserved",          "/a/",
                                  "/a/ 1GB",         "/a/ limit=100",         "/a/ limit=-1MB",
-                                 "/a/ limit=nanB",  "/a/ limit=1 GB",        "/a/ limit=9999999TB",
+                                 "/a/ limit=nanB",  "/a/ limit=1 warn",      "/a/ limit=9999999TB",
                                  "/a/ weight=0",    "/a/ weight=nan",        "/a/ weight=1x",
                                  "/a/ warn",        "/a/ limit=1B limit=2B", "/a/* limit=1B",
                                  "/a*/ limit=1B",   "limit=1B weight=1",     "'/a/' limit=1B",
                                  "/a\\x2 limit=1B", "/\\x6fk/ limit=1B"})
-    EXPECT_THAT(PrefixRules::parse("/ok/ limit=1G\r\n\n" + rule).status().ToString(), testing::HasSubstr("line 3: "))
+    EXPECT_THAT(PrefixRules::parse("/ok/ limit=1 G warn\n\n" + rule).status().ToString(),
+                testing::HasSubstr("line 3: "))
         << rule;
 }
 
@@ -67,6 +68,7 @@ TEST(PrefixRules, RecognizesTerminatingObjects) {
 TEST(PrefixRules, TheDigestFollowsTheMeaning) {
   const auto digest = [](std::string_view text) { return PrefixRules::parse(text)->digest(); };
   EXPECT_EQ(digest("a limit=1kB\nb weight=2"), digest("b weight=2.0 # c\na weight=1 limit=1000B"));
+  EXPECT_EQ(digest("a limit=8 GiB warn"), digest("a limit=8192Mi warn"));
   EXPECT_NE(digest("a limit=1kB"), digest("a limit=1kB warn"));
   EXPECT_EQ(digest("# none"), "");
 }

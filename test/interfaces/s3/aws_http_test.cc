@@ -3,7 +3,12 @@
 
 #include <gtest/gtest.h>
 
+#include "base/errors.h"
+#include "os/posix_file_system.h"
+#include "os/system.h"
+#include "s3/aws_credentials.h"
 #include "s3/s3_store.h"
+#include "test/support/temporary_directory.h"
 
 namespace holdfast::s3 {
 namespace {
@@ -56,6 +61,33 @@ TEST(Xml, HasNoDoctypeAndIsWhole) {
   EXPECT_EQ(parse_xml(" <?xml version='1.0'?><a><b>&amp;</b><b/></a>").value_or(XmlTexts()).first("/a/b"), "&");
   EXPECT_FALSE(parse_xml("<!DOCTYPE a [<!ENTITY x 'y'>]><a>&x;</a>"));
   EXPECT_FALSE(parse_xml("<a><b/>"));
+}
+
+TEST(Urls, ErrorsRepeatNoSecret) {
+  for (const char* bad : {"s3://k:hunter2@b", "s3://b?key=hunter2", "s3://b?hunter2", "s3://b?hunter2=="})
+    EXPECT_FALSE(message(parse_bucket_url(bad).status()).contains("hunter2")) << bad;
+}
+
+TEST(AwsSettings, AByteOrderMarkHidesNoProfile) {
+  const TemporaryDirectory directory;
+  const std::string path = directory.write("credentials", "\ufeff[default]\raws_access_key_id = id \r");
+  os::PosixFileSystem files;
+  const auto settings =
+      AwsSettings::load(files, [&](std::string_view name) { return name.ends_with("_FILE") ? path : ""; });
+  EXPECT_EQ(settings.value()["aws_access_key_id"], "id");
+}
+
+TEST(AzureSettings, AConnectionStringCanComeFromAFile) {
+  const TemporaryDirectory directory;
+  const std::string path =
+      directory.write("azure", "\ufeffAccountName=a;AccountKey=YQ==;BlobEndpoint=http://127.0.0.1:1\r\n");
+  os::PosixFileSystem files;
+  const os::SystemClock clock;
+  os::SystemRandom random;
+  StoreParts parts{.files = files, .clock = clock, .random = random};
+  parts.variable = [&](std::string_view name) { return name == "AZURE_STORAGE_CONNECTION_STRING_FILE" ? path : ""; };
+  EXPECT_EQ(open_store("azure://a/c", parts).status(), absl::OkStatus());
+  EXPECT_TRUE(message(open_store("azure://b/c", parts).status()).contains("for the account \"a\""));
 }
 
 }  // namespace

@@ -66,6 +66,16 @@ TEST_F(StoredObjects, ANewKeyOpensThePastButTheOldOneNotTheFuture) {
   EXPECT_TRUE(absl::IsUnauthenticated(ObjectReader::check(store_, old, write(repository.keys)).status()));
 }
 
+TEST_F(StoredObjects, AKeyThatHadAByteOrderMarkOpensWithoutItAndCanBeRotated) {
+  const std::string name = write(create({"\ufeffsecret"}).keys);
+  Repository repository = open_repository(store_, {"secret"}).value();
+  ASSERT_TRUE(update_repository(store_, repository, {"secret"}, *this).ok());
+  EXPECT_TRUE(open_repository(store_, {"\ufeffsecret"}).ok()) << "members that aren't upgraded yet";
+  rotate_key(repository, {"secret"}, *this);
+  ASSERT_TRUE(update_repository(store_, repository, {"secret"}, *this).ok());
+  EXPECT_TRUE(ObjectReader::check(store_, open_repository(store_, {"secret"})->keys, name).ok());
+}
+
 TEST_F(StoredObjects, ForgedManifestsAreIgnoredAndLostOnesHaveACopy) {
   const Manifest real = create({"key"}).manifest;
   for (const UserKeys& keys : {UserKeys(), UserKeys{"guess"}}) {

@@ -233,7 +233,6 @@ TEST_F(AutoFinderTest, AListCountsWhenItHasBeenReadTwice) {
   }
   EXPECT_EQ(message(wanted.file_error()), "--members-file can't be used: line 1: expected name=URL");
   EXPECT_FALSE(cluster::parse_members_file("a=http://a:1\nb=http://a:1").ok());
-  EXPECT_EQ(cluster::parse_members_file("\ufeffm=http://a:1"), cluster::parse_members_file("m=http://a:1"));
 }
 
 }  // namespace

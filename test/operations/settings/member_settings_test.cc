@@ -2,9 +2,13 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <unistd.h>
 
+#include "backup/key_file.h"
 #include "base/errors.h"
 #include "base/permanent_error.h"
+#include "base/text.h"
+#include "fmt/format.h"
 #include "os/posix_file_system.h"
 #include "settings/member_backup.h"
 #include "settings/resource_limits.h"
@@ -96,6 +100,61 @@ TEST(ResourceLimits, TheMapHasRoomForFourQuotas) {
   EXPECT_EQ(database_options({.quota_backend_bytes = kTebibyte}).map_bytes, uint64_t{4} << 40);
   EXPECT_EQ(database_options({.quota_backend_bytes = INT64_MAX}).map_bytes, uint64_t{4} << 40);
   EXPECT_EQ(database_options({.quota_backend_bytes = -1}).map_bytes, backend::LmdbOptions().map_bytes);
+}
+
+TEST(MemberSettings, FilesMayBeSavedOnWindows) {
+  const TemporaryDirectory directory;
+  const std::string key = directory.write("key", "\ufeffkey \r\n");
+  config::ServerConfig config =
+      config_of({"--initial-cluster-state=auto", "--auth-token=jwt,sign-method=RS256,priv-key=" + key,
+                 "--members-file=" + directory.write("members", "\ufeff# all\ra=http://a:1\ufeffb=http://b:1 \r\n"),
+                 "--prefix-quotas-file=" + directory.write("quotas", "# tenants\r/t/ limit=1kB\r"),
+                 "--root-password-file=" + directory.write("password", std::string("\xff\xfep\0w\0\r\0\n\0", 10))});
+  cluster::MemberConfig member = member_settings(config).value();
+  EXPECT_EQ(member.initial_cluster, (membership::InitialCluster{{"a", {"http://a:1"}}, {"b", {"http://b:1"}}}));
+  EXPECT_EQ(member.first_prefix_rules, "# tenants\n/t/ limit=1kB\n");
+  os::PosixFileSystem files;
+  NullLogger log;
+  ASSERT_EQ(read_auth_settings(config, files, log, member), absl::OkStatus());
+  EXPECT_EQ(member.root_password, "pw");
+  EXPECT_EQ(member.jwt.private_key, "key\n");
+  config.auth_token = "jwt,sign-method=HS256,priv-key=" + key;
+  ASSERT_EQ(read_auth_settings(config, files, log, member), absl::OkStatus());
+  EXPECT_EQ(member.jwt.private_key, "\ufeffkey \r\n") << "etcd signs with these bytes";
+}
+
+TEST(MemberSettings, ARefusedMemberListRepeatsNoPassword) {
+  EXPECT_EQ(message(member_settings(config_of({"--initial-cluster=a=http://ann:hunter2,x@h:1"})).status()),
+            "--initial-cluster=a=http://(secret)@h:1 must have URLs without users or parameters");
+}
+
+TEST(MemberSettings, APipeIsNoEmptyFile) {
+  int ends[2];
+  ASSERT_EQ(pipe(ends), 0);
+  const auto settings = member_settings(config_of({fmt::format("--prefix-quotas-file=/dev/fd/{}", ends[0])}));
+  EXPECT_THAT(message(settings.status()), HasSubstr("not a pipe"));
+  for (const int end : ends) close(end);
+}
+
+TEST(MemberSettings, BackupKeyIsItsVisibleCharactersAndOlderBackupsOpen) {
+  const TemporaryDirectory directory;
+  os::PosixFileSystem files;
+  const auto load = [&](const std::string& bytes) {
+    return backup::load_keys(files, directory.write("key", bytes)).value();
+  };
+  const std::string key = "0123456789abcdef0123456789abcdef";
+  std::string utf16 = "\xff\xfe";
+  for (const char c : key + "\r\n") utf16 += {c, '\0'};
+  for (const std::string& saved : {key + " \r\n\n", "\ufeff" + key + "\r\n", utf16}) {
+    const std::string verbatim(trim(saved));
+    EXPECT_EQ(load(saved).front(), key);
+    for (const std::string& file : {saved, key})
+      EXPECT_EQ(backup::find_key(load(file), backup::key_id({verbatim})), verbatim);
+  }
+  EXPECT_TRUE(backup::find_key(load("\ufeff " + key), backup::key_id({"\ufeff " + key})));
+  EXPECT_FALSE(backup::find_key(load(key), backup::key_id({key + "0"})));
+  for (const std::string& binary : {"\xff\xfe" + key, "\ufeff\x80\r\n" + key, "\x01 \r" + key})
+    EXPECT_EQ(load(binary), backup::UserKeys{binary});
 }
 
 }  // namespace

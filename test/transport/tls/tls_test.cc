@@ -9,6 +9,7 @@
 #include <mutex>
 
 #include "absl/strings/str_replace.h"
+#include "base/text.h"
 #include "fmt/format.h"
 #include "gmock/gmock.h"
 #include "grpc/grpc_client.h"
@@ -215,6 +216,8 @@ TEST_F(Tls, PemIsDecodedAsByGo) {
   const auto count = [](const std::string& text) { return parse_certificates(text).value_or(Certificates()).size(); };
   EXPECT_EQ(count(absl::StrReplaceAll(pem, {{"\n", " \r\n\n"}}) + pem), 2u);
   EXPECT_EQ(count("-----BEGIN OTHER-----\n-----END OTHER-----\n" + pem.substr(0, 200) + "\n" + pem), 1u);
+  EXPECT_EQ(count("\ufeff" + pem + "\ufeff" + absl::StrReplaceAll(pem, {{"\n", "\r"}})), 2u);
+  for (const char* joint : {"", "\ufeff"}) EXPECT_EQ(count(std::string(trim(pem)) + joint + pem), 2u);
   EXPECT_EQ(count(pem + "# " + pem + pem.substr(0, 200)), 1u);
   CredentialLoader loader({.authorities = directory.write("bundle", pem + pem)});
   ASSERT_TRUE(loader.load().ok());
