@@ -199,6 +199,51 @@ class LongCommands(unittest.TestCase):
         process.stdin.flush()
         self.assertEqual(process.wait(60), 0)
 
+    def pipe(self, data, *arguments, server=None):
+        command = [PROGRAM, "--endpoints", (server or self.server).url, "--command-timeout=60s", "--dial-timeout=60s", *arguments]
+        return subprocess.run(command, input=data, capture_output=True, check=False)
+
+    def test_a_script_may_be_saved_on_windows(self):  # CMD-05
+        script = 'version("script") = "-1"\n\nput script no\n\nput script "a b"'
+        for data in script.replace("\n", " \r").encode("utf-8-sig"), script.replace("\n", "\r\n").encode("utf-16"):
+            self.assertEqual(self.pipe(data, "txn").stdout, b"FAILURE\n\nOK\n")
+        self.assertIn(b"line 6 follows", self.pipe(script.replace("\n", "\n\n", 1).encode(), "txn").stderr)
+        still_open = self.start("txn")
+        still_open.stdin.write("\nget script --print-value-only\n\n\n")
+        still_open.stdin.flush()
+        self.assertEqual(still_open.wait(60), 0)
+        self.assertIn("\na b\n", still_open.stdout.read())
+
+    def test_passwords_from_files_and_pipes(self):  # CMD-21
+        server = harness.Server(harness.HOLDFAST, "--bcrypt-cost=4").start()
+        self.addCleanup(server.close)
+        saved = "\ufeffa long secret \r\n"
+        path = os.path.join(server.folder, "password")
+        with open(path, "wb") as file:
+            file.write(saved.encode())
+
+        def works(*arguments, data=""):
+            return self.pipe(data.encode(), *arguments, server=server).returncode == 0
+
+        # Root's stored password has the invisible characters, and the other two don't.
+        self.assertTrue(works("user", "add", "root:" + saved.rstrip("\r\n")) and works("auth", "enable"))
+        root = ["--user=root", f"--password-file={path}"]
+        self.assertTrue(works(*root, "user", "add", "piped", "--interactive=false", data=saved))
+        self.assertTrue(works(*root, "user", "add", "filed", f"--new-user-password-file={path}"))
+        self.assertTrue(works("auth", "enable", f"--root-password-file={path}"))
+        for user in "piped", "filed":
+            self.assertTrue(works(f"--user={user}:a long secret", "user", "get", user))
+            self.assertTrue(works(f"--user={user}", f"--password={saved}", "user", "get", user))
+            self.assertTrue(works(f"--user={user}", "user", "get", user, data=saved))
+            self.assertFalse(works(f"--user={user}:a", "user", "get", user))
+
+    def test_a_password_leaves_the_process_list(self):
+        watch = self.start("--user", "ann:hunter2", "watch", "listed", "--rev=1")
+        self.run_now("put", "listed", "v")
+        self.assertEqual(watch.stdout.readline(), "PUT\n")
+        with open(f"/proc/{watch.pid}/cmdline") as file:
+            self.assertIn("\0--user\0ann:xxxxxxx\0watch\0", file.read())
+
     def test_a_dial_timeout_of_zero_is_none(self):  # CTL-01
         subprocess.run([PROGRAM, f"--endpoints=localhost:{self.server.client_port}", "--dial-timeout=0s",
                         "--command-timeout=30s", "get", "missing"], check=True)

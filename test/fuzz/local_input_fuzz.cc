@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/strings/str_split.h"
 #include "backend/memory_engine.h"
 #include "backup/ownership.h"
 #include "base/check.h"
@@ -19,6 +20,7 @@
 #include "datadir/member_identity.h"
 #include "datadir/member_records.h"
 #include "kv_syntax/kv_requests.h"
+#include "kv_syntax/txn_script.h"
 #include "member/backup_restore.h"
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store.h"
@@ -43,7 +45,9 @@ void parse_arguments(const std::string& line) {
   CHECK(kv_syntax::split_words(go_quote(line)) == std::vector{line});
   ScriptedDialog dialog;
   try {
-    if (line.find('(') < line.find(' '))
+    if (line.contains('|'))
+      kv_syntax::parse_txn_script(std::vector<std::string>(absl::StrSplit(line, '|')), dialog);
+    else if (line.find('(') < line.find(' '))
       kv_syntax::parse_compare(line);
     else
       kv_syntax::parse_operation(line, dialog);

@@ -95,6 +95,25 @@ bool is_number(std::string_view text) {
 
 std::optional<std::string> unquote(std::string_view token) { return json::unquote(token, json::BadUnicode::refused); }
 
+// True if the names differ only in case and separators.
+bool is_other_spelling(std::string_view given, std::string_view name) {
+  const auto letters = [](std::string_view text) {
+    std::string lower = ascii_lower(text);
+    std::erase_if(lower, [](char c) { return c == '_' || c == '-' || c == ' '; });
+    return lower;
+  };
+  return given.size() <= 2 * name.size() && letters(given) == letters(name);
+}
+
+// etcd ignores other spellings, which makes a transaction with "Compare" unconditional. Returns null for an unknown field.
+const FieldDescriptor* find_json_field(const gpb::Descriptor& type, const std::string& name) {
+  for (int i = 0; i < type.field_count(); ++i)
+    if (type.field(i)->json_name() == name || type.field(i)->name() == name) return type.field(i);
+  for (int i = 0; i < type.field_count(); ++i)
+    if (is_other_spelling(name, type.field(i)->name())) return type.field(i);
+  return nullptr;
+}
+
 const char* kind_name(const FieldDescriptor& field) {
   return field.type_name();  // protobuf-go's kinds have the same names
 }
@@ -160,10 +179,7 @@ bool Reader::read_message(gpb::Message& message, int depth) {
     const auto name = unquote(token);
     if (!name) return fail(name_at, fmt::format("invalid UTF-8 in string {}", token));
     cursor_.take(':');
-    const FieldDescriptor* field = nullptr;
-    for (int i = 0; i < type.field_count() && field == nullptr; ++i)
-      if (type.field(i)->json_name() == *name) field = type.field(i);
-    if (field == nullptr) field = type.FindFieldByName(*name);
+    const FieldDescriptor* field = find_json_field(type, *name);
     if (field == nullptr) {
       cursor_.take_value();
     } else if (!seen.insert(field->number()).second) {
@@ -240,9 +256,12 @@ bool Reader::set_enum(gpb::Message& message, const FieldDescriptor& field, std::
   if (token.starts_with('"')) {
     const auto name = unquote(token);
     if (!name) return false;
-    const gpb::EnumValueDescriptor* value = field.enum_type()->FindValueByName(*name);
-    if (value == nullptr) return true;  // unknown value: ignored
-    number = value->number();
+    if (name->empty()) return true;
+    // etcd ignores an unknown name, so that a comparison would test something else.
+    const gpb::EnumDescriptor& type = *field.enum_type();
+    if (is_number(*name)) number = to_integer<int32_t>(*name);
+    for (int i = 0; i < type.value_count() && !number; ++i)
+      if (is_other_spelling(*name, type.value(i)->name())) number = type.value(i)->number();
   } else {
     number = to_integer<int32_t>(token);
   }

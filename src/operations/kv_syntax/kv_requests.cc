@@ -32,6 +32,13 @@ namespace {
 
 [[noreturn]] void refuse(int code, std::string error) { throw cli::Exit{code, std::move(error), ""}; }
 
+// etcdctl would drop the rest, so that `put greeting hello world` stores "hello". A comment can be dropped.
+void refuse_third_argument(std::string_view command, const cli::Arguments& arguments) {
+  if (arguments.size() > 2 && !arguments[2].starts_with('#'))
+    throw cli::Exit{cli::kExitBadArguments, fmt::format("{} command takes at most 2 arguments", command),
+                    "Put a key or value that contains spaces in quotes."};
+}
+
 // Looks up the upper-case name in a table of enumerators.
 template <class Enumerator>
 Enumerator choose(const std::map<std::string_view, Enumerator>& table, const std::string& name, std::string_view what) {
@@ -103,6 +110,7 @@ std::vector<cli::Flag> get_flags(GetOptions& o) {
 pb::RangeRequest get_request(const GetOptions& options, const cli::Arguments& arguments) {
   if (arguments.empty())
     refuse(cli::kExitBadArguments, "get command needs one argument as key and an optional argument as range_end");
+  refuse_third_argument("get", arguments);
   if (options.keys_only && options.count_only)
     refuse(cli::kExitBadArguments, "`--keys-only` and `--count-only` cannot be set at the same time, choose one");
   const KeyArguments range = key_range(arguments, options.range);
@@ -143,6 +151,7 @@ pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& argu
   if (arguments.empty()) refuse(cli::kExitBadArguments, kUsage);
   if (options.ignore_value && arguments.size() > 1)
     refuse(cli::kExitBadArguments, "put command needs only 1 argument when 'ignore-value' is set");
+  refuse_third_argument("put", arguments);
   pb::PutRequest request;
   request.set_key(arguments[0]);
   if (!options.ignore_value) {
@@ -324,11 +333,12 @@ std::optional<std::string> take_quoted(std::string_view& text) {
 std::vector<std::string> split_words(std::string_view line) {
   std::vector<std::string> words;
   for (size_t i = 0; i < line.size();) {
-    const size_t end = absl::ascii_isspace(line[i]) ? i : end_of_word(line, i);
-    if (end == i) {
+    if (absl::ascii_isspace(line[i])) {
       ++i;
       continue;
     }
+    const size_t end = end_of_word(line, i);
+    if (end == i) malformed(fmt::format("a quote isn't closed: {}", line));
     std::string_view word = line.substr(i, end - i);
     i = end;
     if (word[0] == '\'') {
@@ -362,6 +372,9 @@ pb::Compare parse_compare(const std::string& line) {
                           from_operator.substr(0, from_operator.find(' '))),
               R"(A comparison looks like: mod("key") > "0")");
   }
+  skip_space(rest);
+  if (!rest.empty() && !rest.starts_with('#'))
+    malformed(fmt::format("malformed comparison: {} (text follows the value)", line), "Write one comparison per line.");
   pb::Compare compare;
   compare.set_key(*key);
   compare.set_result(*result);

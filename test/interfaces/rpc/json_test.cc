@@ -111,10 +111,20 @@ TEST(JsonMapping, ErrorsMatchProtojson) {
             "proto: (line 1:9): invalid UTF-8 in string \"\xff\"");
 }
 
-TEST(JsonMapping, IgnoresNullsAndUnknownEnumNames) {
+TEST(JsonMapping, IgnoresNullsButNoEnumNames) {
   pb::RangeRequest range;
-  EXPECT_EQ(read(R"({"key":null,"sort_order":"SIDEWAYS","limit":null})", range), "");
+  EXPECT_EQ(read(R"({"key":null,"sort_order":"","limit":null})", range), "");
   EXPECT_EQ(write(range), "{}");
+  EXPECT_EQ(error_of<pb::RangeRequest>(R"({"sort_order":"SIDEWAYS"})"),
+            R"(proto: (line 1:15): invalid value for enum field sortOrder: "SIDEWAYS")");
+}
+
+TEST(JsonMapping, NamesMayBeInAnyCase) {
+  pb::TxnRequest txn;
+  EXPECT_EQ(read(R"({"Compare":[{"KEY":"YQ==","result":"NotEqual","target":"2","ModRevision":3}]})", txn), "");
+  EXPECT_EQ(write(txn), R"({"compare":[{"result":"NOT_EQUAL","target":"MOD","key":"YQ==","mod_revision":"3"}]})");
+  EXPECT_EQ(error_of<pb::TxnRequest>(R"({"compare":[],"Compare":[]})"),
+            R"(proto: (line 1:15): duplicate field "Compare")");
 }
 
 TEST(JsonMapping, StringsAreUnescaped) {

@@ -1,8 +1,10 @@
 // Tests the requests that the arguments of `get`, `put` and `del`, and the lines of `txn`, stand for.
 #include "kv_syntax/kv_requests.h"
 
+#include "absl/strings/str_split.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "kv_syntax/txn_script.h"
 #include "test/support/scripted_dialog.h"
 
 namespace holdfast::kv_syntax {
@@ -57,6 +59,40 @@ TEST(KvSyntax, InvalidOperationsHaveEtcdctlsExitCodes) {
                                    {"watch a", cli::kExitInvalidInput}})
     EXPECT_EQ(exit_code_of([&] { parse_operation(line, dialog); }), code) << line;
   EXPECT_EQ(put_request({}, {"a"}, [] { return "input"; }).value(), "input");
+}
+
+// Returns the sizes of the three parts, or the error. Each line of `script` ends with '|'.
+std::string parts_of(const std::string& script) {
+  std::vector<std::string> lines = absl::StrSplit(script, '|');
+  lines.pop_back();
+  ScriptedDialog dialog;
+  try {
+    const pb::TxnRequest txn = parse_txn_script(lines, dialog);
+    return std::to_string(txn.compare_size()) + std::to_string(txn.success_size()) + std::to_string(txn.failure_size());
+  } catch (const cli::Exit& exit) {
+    return exit.error;
+  }
+}
+
+TEST(KvSyntax, EmptyLinesAroundAScriptDontMatter) {  // CMD-05
+  const std::string script = R"(mod("k") = "0"||put k v # mine||get k|)";
+  for (const char* before : {"", "|", "||||"})
+    for (const char* after : {"", "|", "|||"}) EXPECT_EQ(parts_of(before + script + after), "111");
+  EXPECT_EQ(parts_of(R"(mod("k") = "0"||put k v|)"), "110");
+  EXPECT_EQ(parts_of(R"(mod("k") = "0"|||put k v||)"), "101");
+  EXPECT_EQ(parts_of("|put f(x) v|||"), "010");
+}
+
+TEST(KvSyntax, NoPartOfAScriptIsDropped) {
+  for (const auto& [script, cause] :
+       {std::pair(R"(mod("k") = "0"|||put k v||get k||)", "line 6 follows the third part"),
+        {R"(mod("k") = "0"|||put k v|)", "line 4 would run only if"},
+        {"||put k v||", "line 3 would run only if"},
+        {R"(mod("k") = "0" && mod("j") = "0"||||)", "text follows the value"},
+        {"|put k hello world|||", "at most 2 arguments"},
+        {R"(|put k "hello|||)", "isn't closed"},
+        {R"(mod("k") = "0"|)", "EOF"}})
+    EXPECT_THAT(parts_of(script), testing::HasSubstr(cause)) << script;
 }
 
 }  // namespace
