@@ -70,8 +70,8 @@ std::vector<cli::Flag> proxy_flags(ProxySettings& s) {
       {"resolver-prefix", &s.proxy.resolver_prefix, "`PREFIX` of the keys under which proxies register"},
       {"resolver-ttl", &s.proxy.resolver_ttl_seconds, "`SECONDS` for which a proxy stays registered after a crash"},
       {"namespace", &s.proxy.key_prefix, "`PREFIX` to prepend to every key"},
-      {"max-send-bytes", &s.max_send_bytes, "maximum size of a request to the cluster, in bytes"},
-      {"max-recv-bytes", &s.max_receive_bytes, "maximum size of a response from the cluster, in bytes"},
+      {"max-send-bytes", &s.max_send_bytes, "maximum size of a request to the cluster, in `BYTES`"},
+      {"max-recv-bytes", &s.max_receive_bytes, "maximum size of a response from the cluster, in `BYTES`"},
       {"max-concurrent-streams", &s.max_streams, "maximum concurrent streams per client connection"},
       {"grpc-keepalive-min-time", &s.server.grpc_keepalive_min_time, "minimum interval between a client's pings"},
       {"grpc-keepalive-interval", &s.server.grpc_keepalive_interval, "ping a client after this much idle time"},
@@ -102,7 +102,8 @@ std::vector<cli::Flag> proxy_flags(ProxySettings& s) {
       {"debug", &s.debug, "enable debug logging"}};
   for (const limits::LimitRow& row : limits::kLimitTable)
     if (row.in_proxy)
-      flags.emplace_back(std::string(row.flag), &(s.server.limits.*row.limit).value, std::string(row.help));
+      flags.emplace_back(std::string(row.flag), &(s.server.limits.*row.limit).value, std::string(row.help)).unit =
+          row.unit;
   return flags;
 }
 

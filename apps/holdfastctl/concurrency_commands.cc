@@ -199,7 +199,7 @@ exec-command receives the environment variables ETCD_LOCK_KEY and ETCD_LOCK_REV.
 If the lock is lost, exec-command is terminated and this command fails. exec-command can keep running for up to
 three seconds after the next holder has acquired the lock.)";
   command.group = kConcurrencyGroup;
-  command.flags = {{"ttl", ttl.get(), "seconds until the lock is released if this process dies"}};
+  command.flags = {{"ttl", ttl.get(), "`SECONDS` until the lock is released if this process dies"}};
   command.run = [&session, ttl](const cli::Arguments& arguments) { lock(session, *ttl, arguments); };
   return command;
 }

@@ -21,8 +21,10 @@ backup::RestoreTarget parse_since(const std::string& text, const utl::BackupAcce
   if (text.empty()) return {};
   if (const int64_t revision = cli::parse_int(text, 10).value_or(0); revision > 0)
     return {.revision = Revision(revision)};
-  if (const std::optional<int64_t> time = access.parse_time_or_age(text)) return {.time = time};
-  refuse_arguments("--since must be a revision, a time such as 2026-12-25T10:00:00Z, or an age, such as 15m");
+  const absl::StatusOr<int64_t> time = access.parse_time_or_age(text);
+  if (time.ok()) return {.time = *time};
+  refuse_arguments(
+      fmt::format("--since must be a revision, a time, or an age such as 15m: {}", message(time.status())));
 }
 
 constexpr std::string_view kHistoryRow = "{:>8}  {:20}  {:7}  {:22}  {}\n";

@@ -14,6 +14,7 @@
 #include "fmt/format.h"
 #include "kubernetes/value_text.h"
 #include "kv_syntax/kv_requests.h"
+#include "kv_syntax/txn_script.h"
 
 namespace holdfast::ctl {
 
@@ -173,35 +174,6 @@ cli::Command compaction_command(CommandContext& session) {
   return command;
 }
 
-namespace {
-
-// Calls `add` with each line up to the next empty one.
-void read_part(std::string_view heading, bool interactive, const std::function<void(const std::string&)>& add) {
-  if (interactive) write(fmt::format("{}\n", heading));
-  for (std::string line; std::getline(std::cin, line) && !std::cin.eof();) {
-    absl::StripAsciiWhitespace(&line);
-    if (line.empty()) return;
-    add(line);
-  }
-  throw cli::Exit{cli::kExitInvalidInput, "EOF",
-                  "The input has three parts: comparisons, requests for success, requests for failure. Each must end "
-                  "with an empty line."};
-}
-
-pb::TxnRequest read_txn(bool interactive) {
-  CommandDialog dialog;
-  pb::TxnRequest request;
-  read_part("compares:", interactive,
-            [&](const std::string& line) { *request.add_compare() = kv_syntax::parse_compare(line); });
-  read_part("success requests (get, put, del):", interactive,
-            [&](const std::string& line) { *request.add_success() = kv_syntax::parse_operation(line, dialog); });
-  read_part("failure requests (get, put, del):", interactive,
-            [&](const std::string& line) { *request.add_failure() = kv_syntax::parse_operation(line, dialog); });
-  return request;
-}
-
-}  // namespace
-
 cli::Command txn_command(CommandContext& session) {
   const auto interactive = std::make_shared<bool>(false);  // shared by the flag and the function
   cli::Command command;
@@ -229,7 +201,8 @@ For example, this creates a key that doesn't exist yet, and otherwise shows it:
   command.run = [&session, interactive](const cli::Arguments& arguments) {
     if (!arguments.empty()) refuse_arguments("txn command does not accept argument");
     session.client();  // checks the options, and reads the password before the input
-    session.show(read_txn(*interactive),
+    CommandDialog dialog;
+    session.show(kv_syntax::read_txn_script(*interactive, dialog),
                  [&](const pb::TxnResponse& response) { return simple_text(response, session.options().hex); });
   };
   return command;

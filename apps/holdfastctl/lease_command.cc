@@ -2,6 +2,7 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "base/errors.h"
+#include "config/go_values.h"
 #include "fmt/format.h"
 #include "kv_syntax/kv_requests.h"
 
@@ -18,10 +19,12 @@ int64_t only_lease(const cli::Arguments& arguments, std::string_view usage) {
 
 void grant(CommandContext& session, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("lease grant command needs TTL argument");
-  const auto seconds = cli::parse_int(arguments[0], 10);
+  auto seconds = cli::parse_int(arguments[0], 10);
+  if (const auto duration = config::parse_in_unit(arguments[0], "seconds"); duration && duration->ok())
+    seconds = *duration;
   if (!seconds.ok())
     refuse_arguments(fmt::format("bad TTL ({})", message(seconds.status())),
-                     "Specify the TTL in seconds, without a unit.");
+                     "Specify the TTL in whole seconds, such as 90 or 5m.");
   require_format<pb::LeaseGrantResponse>(session.format());
   pb::LeaseGrantRequest request;
   request.set_ttl(*seconds);

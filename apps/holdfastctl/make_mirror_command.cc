@@ -27,7 +27,7 @@ struct MirrorOptions {
 
   std::string certificate, key, ca;
   bool insecure_transport = true;
-  std::string user, password;
+  std::string user, password, password_file;
 };
 
 client::Options destination_options(CommandContext& session, const MirrorOptions& options,
@@ -39,11 +39,15 @@ client::Options destination_options(CommandContext& session, const MirrorOptions
     to.tls =
         client::TlsOptions{.ca_file = options.ca, .certificate_file = options.certificate, .key_file = options.key};
   to.token.clear();
-  const size_t colon = options.password.empty() ? options.user.find(':') : std::string::npos;
+  const size_t colon =
+      options.password.empty() && options.password_file.empty() ? options.user.find(':') : std::string::npos;
   to.user = options.user.substr(0, colon);
   to.password = colon == std::string::npos ? options.password : options.user.substr(colon + 1);
   if (!to.user.empty() && colon == std::string::npos && to.password.empty())
-    to.password = prompt_password("Destination Password: ");
+    to.password = working_password(to,
+                                   options.password_file.empty() ? prompt_written_password("Destination Password: ")
+                                                                 : read_secret(options.password_file),
+                                   session.options().command_timeout);
   return to;
 }
 
@@ -210,6 +214,7 @@ cli::Command make_mirror_command(CommandContext& session) {
       {"dest-insecure-transport", &o.insecure_transport, "connect without TLS if no certificate is given"},
       {"dest-user", &o.user, "`NAME[:PASSWORD]` for the destination; prompts if the password is omitted"},
       {"dest-password", &o.password, "password for --dest-user"},
+      {"dest-password-file", &o.password_file, "`FILE` with the password for --dest-user"},
   };
   command.run = [&session, options](const cli::Arguments& arguments) { make_mirror(session, *options, arguments); };
   return command;

@@ -1,6 +1,5 @@
 #include <algorithm>
 #include <cstdlib>
-#include <iostream>
 #include <list>
 #include <memory>
 #include <thread>
@@ -9,6 +8,7 @@
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "cli/standard_input.h"
 #include "fmt/format.h"
 #include "kv_syntax/kv_requests.h"
 
@@ -147,7 +147,8 @@ void interact(CommandContext& session) {
   require_format<pb::WatchResponse>(session.format());
   session.client();
   Watches watches(session);
-  for (std::string line; std::getline(std::cin, line) && !std::cin.eof();) {
+  while (const std::optional<std::string> input = cli::read_line()) {
+    const std::string& line = *input;
     cli::Arguments words = kv_syntax::split_words(line);
     if (words.empty()) {
       fmt::print(stderr, "Invalid command: {} (watch and progress supported)\n", line);

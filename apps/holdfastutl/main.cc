@@ -13,6 +13,7 @@
 #include "base/errors.h"
 #include "cli/command_tree.h"
 #include "config/build_info.h"
+#include "config/secrets.h"
 #include "fmt/format.h"
 #include "offline/directory_check.h"
 #include "os/crash_report.h"
@@ -124,6 +125,7 @@ Command version_command(const std::string& program) {
 }  // namespace
 
 int main(int argc, char** argv) {
+  const cli::Arguments arguments = config::take_arguments(argc, argv);
   os::report_crashes();
   const std::string path = argv[0];
   const std::string name = path.substr(path.rfind('/') + 1);
@@ -142,5 +144,5 @@ int main(int argc, char** argv) {
                    check_command(options), utl::du_command(options.console, options.format), utl::recover_command(),
                    utl::backup_command(options.format), utl::certs_command(options.console), version_command(name),
                    cli::completion_command(name)}};
-  return cli::run(program, {argv + 1, argv + argc});
+  return cli::run(program, arguments);
 }

@@ -9,9 +9,9 @@
 #include "backend/lmdb/lmdb_engine.h"
 #include "backup/manifestless_import.h"
 #include "base/errors.h"
+#include "base/quantities.h"
 #include "base/text.h"
 #include "cli/table.h"
-#include "config/go_values.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "net/system_name_resolver.h"
@@ -118,10 +118,8 @@ std::vector<cli::Flag> BackupAccess::target_flags() {
   return flags;
 }
 
-std::optional<int64_t> BackupAccess::parse_time_or_age(const std::string& text) const {
-  const auto age = config::parse_go_duration(text);
-  return age.ok() && *age > env::Duration() ? console.clock.unix_nanoseconds() - age->count()
-                                            : backup::parse_time(text);
+absl::StatusOr<int64_t> BackupAccess::parse_time_or_age(const std::string& text) const {
+  return holdfast::parse_time_or_age(text, console.clock.unix_nanoseconds());
 }
 
 backup::RestoreTarget BackupAccess::target() const {
@@ -132,13 +130,13 @@ backup::RestoreTarget BackupAccess::target() const {
     return {.revision = Revision(revision)};
   }
   if (time_ == kUnset) return {};
-  const std::optional<int64_t> time = parse_time_or_age(time_);
-  if (!time)
-    refuse_flags("--to-time must be a time with a time zone, such as 2026-12-25T10:00:00Z, or an age, such as 15m");
-  return {.time = time};
+  const absl::StatusOr<int64_t> time = parse_time_or_age(time_);
+  if (!time.ok())
+    refuse_flags(fmt::format("--to-time must be a time, or an age such as 15m: {}", message(time.status())));
+  return {.time = *time};
 }
 
-bool BackupAccess::is_time_relative() const { return config::parse_go_duration(time_).ok(); }
+bool BackupAccess::is_time_relative() const { return parse_time_or_age(time_).ok() && !parse_time(time_).ok(); }
 
 absl::Status BackupAccess::show_progress(const std::string& step) {
   if (const env::Instant now = console.clock.now(); now - shown_at_ >= std::chrono::seconds(2)) {

@@ -25,7 +25,7 @@ class BackupAccess final : public offline::ReadableBackup {
   // value is invalid.
   backup::RestoreTarget target() const;
   // Converts "2026-12-25T10:00:00Z", or "15m" before now, to Unix nanoseconds.
-  std::optional<int64_t> parse_time_or_age(const std::string& text) const;
+  absl::StatusOr<int64_t> parse_time_or_age(const std::string& text) const;
   // True if --to-time is a duration before now, such as "15m", instead of a timestamp.
   bool is_time_relative() const;
 

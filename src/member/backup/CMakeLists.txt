@@ -3,4 +3,4 @@ holdfast_library(backup
           manifestless_import.cc object_format.cc object_store.cc
           ownership.cc repository.cc repository_writer.cc restore.cc timeline_audit.cc uploader.cc
   DEPENDS base env json raft wal backend mvcc api apply cluster recovery consensus jobs
-  PACKAGES absl::status absl::statusor absl::strings absl::time OpenSSL::Crypto PkgConfig::ZSTD)
+  PACKAGES absl::status absl::statusor absl::strings OpenSSL::Crypto PkgConfig::ZSTD)

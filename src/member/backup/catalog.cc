@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "absl/strings/numbers.h"
-#include "absl/time/time.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 
@@ -146,14 +145,6 @@ Objects chain_after(const Objects& logs, Index index) {
 Index end_of_chain(const Objects& logs, Index index) {
   const Objects chain = chain_after(logs, index);
   return chain.empty() ? index : chain.back().end.index;
-}
-
-std::optional<int64_t> parse_time(const std::string& text) {
-  absl::Time time;
-  if (!absl::ParseTime(absl::RFC3339_full, text, &time, nullptr) &&
-      !absl::ParseTime("%Y-%m-%d %H:%M:%E*S%Ez", text, &time, nullptr))
-    return std::nullopt;
-  return absl::ToUnixNanos(time);
 }
 
 absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, const std::string& name,

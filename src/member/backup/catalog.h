@@ -59,8 +59,6 @@ struct RestoreTarget {
     return (time && point.time != 0 && *time <= point.time) || (revision && *revision <= point.revision);
   }
 };
-// Parses a time with its zone, such as "2026-12-25T10:00:00Z", to Unix nanoseconds.
-std::optional<int64_t> parse_time(const std::string& text);
 
 // Returns the timeline from which to restore `target`. `name` may be empty if only one contains the target. The latest
 // is the one that hasn't ended. Errors: NotFound for an empty catalog, otherwise FailedPrecondition, with the choices.

@@ -3,6 +3,7 @@
 #include "absl/strings/numbers.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
+#include "base/quantities.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "recovery/new_cluster.h"
@@ -14,14 +15,17 @@ absl::StatusOr<RestoreChoice> parse_restore_choice(const std::string& text) {
   if (backup::timeline_number(text) != 0) return RestoreChoice{text};
   const size_t at = text.find('@');
   const std::string point = text.substr(at + 1);
-  RestoreChoice choice{at == std::string::npos ? "" : text.substr(0, at), {.time = backup::parse_time(point)}};
+  RestoreChoice choice{at == std::string::npos ? "" : text.substr(0, at)};
+  const absl::StatusOr<int64_t> time = parse_time(point);
+  if (time.ok()) choice.target.time = *time;
   if (int64_t revision = 0; absl::SimpleAtoi(point, &revision) && revision > 0)
     choice.target.revision = Revision(revision);
   if (!choice.target.is_latest() && (at == std::string::npos || backup::timeline_number(choice.timeline) != 0))
     return choice;
-  return invalid_argument(
-      "--restore-from-backup must be latest, if-any, a time such as 2026-12-25T10:00:00Z, a revision, or a "
-      "timeline that `holdfastutl backup list` shows");
+  return invalid_argument(fmt::format(
+      "--restore-from-backup must be latest, if-any, a time, a revision, or a timeline that `holdfastutl backup list` "
+      "shows{}{}",
+      time.ok() ? "" : ": ", message(time.status())));
 }
 
 BackupRestore::BackupRestore(const RestoreSource& source, const std::optional<BackupParts>& own,

@@ -8,7 +8,6 @@
 #include <string_view>
 
 #include "absl/status/statusor.h"
-#include "base/quantities.h"
 #include "env/clock.h"
 
 namespace holdfast::config {
@@ -29,7 +28,5 @@ absl::StatusOr<int64_t> parse_go_int(std::string_view text);
 // Parses the value of a numeric flag that isn't a plain number: a size if `unit` is "bytes" or "MB" (2^20 bytes), and a
 // duration if it is "ms", "s" or "seconds". Returns it in that unit, or nothing if the unit is none of these.
 std::optional<absl::StatusOr<int64_t>> parse_in_unit(std::string_view text, std::string_view unit);
-
-inline absl::StatusOr<env::Duration> parse_go_duration(std::string_view text) { return parse_duration(text); }
 
 }  // namespace holdfast::config

@@ -8,6 +8,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "config/build_info.h"
+#include "config/secrets.h"
 #include "doctor/diagnosis.h"
 #include "fmt/format.h"
 #include "inspection/redaction.h"
@@ -110,10 +111,12 @@ std::optional<cluster::Finding> Inspection::check_root_password() {
   const auto users = parts_.users.state();
   const auto& root = users->users.find(auth::kRoot);
   if (!users->enabled || root == nullptr) return std::nullopt;
-  const auto password = auth::read_password_file(parts_.files, parts_.config.root_password_file);
+  const auto password = config::read_password_file(parts_.files, parts_.config.root_password_file);
   if (!password.ok()) return std::nullopt;  // SettingsWatch reports it
-  if (const std::pair login(*password, root->user().password); std::exchange(checked_root_login_, login) != login)
-    root_password_matches_ = auth::check_password(login.first, login.second);
+  if (const std::pair login(password->verbatim, root->user().password);
+      std::exchange(checked_root_login_, login) != login)
+    root_password_matches_ =
+        auth::check_password(password->text, login.second) || auth::check_password(login.first, login.second);
   if (root_password_matches_) return std::nullopt;
   return cluster::Finding{
       cluster::Severity::warning, "root-password-differs",

@@ -57,19 +57,6 @@ absl::StatusOr<std::string> hash_password(std::string_view password, int cost, e
   return hash;
 }
 
-absl::StatusOr<std::string> read_password_file(env::FileSystem& files, const std::string& path) {
-  constexpr uint64_t kFileBytesMax = 4096;
-  absl::StatusOr<std::string> password = env::read_file(files, path, kFileBytesMax);
-  RETURN_IF_ERROR(password.status());
-  password->resize(password->find_last_not_of("\r\n") + 1);
-  if (password->empty() || password->size() > kMaxPasswordBytes)
-    return invalid_argument(
-        fmt::format("{} must be a regular file with a password of 1 to {} bytes", path, kMaxPasswordBytes));
-  for (std::string_view rest = *password; !rest.empty(); rest.remove_prefix(utf8_length(rest)))
-    if (utf8_length(rest) == 0) return invalid_argument(fmt::format("the password in {} must be UTF-8", path));
-  return password;
-}
-
 bool check_password(std::string_view password, std::string_view hash) {
   if (hash.size() != kHashBytes || !hash.starts_with("$2") || hash[3] != '$') return false;
   std::string setting(hash.substr(0, kSettingBytes));

@@ -40,9 +40,6 @@ absl::StatusOr<std::string> hash_password(std::string_view password, int cost, e
 // uses only the first 72 bytes of the password.
 bool check_password(std::string_view password, std::string_view hash);
 
-// Returns the file's content without trailing line breaks. Fails if that is empty, too long for bcrypt, or not UTF-8.
-absl::StatusOr<std::string> read_password_file(env::FileSystem& files, const std::string& path);
-
 // Passwords runs bcrypt on worker executors, one job on each at a time (docs/decisions/0093). Hosts take turns, and so
 // do the users within a host. New passwords have a queue of their own, which gets every other turn.
 //

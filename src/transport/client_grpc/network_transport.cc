@@ -99,13 +99,13 @@ tls::CredentialFiles credential_files(const Options& options) {
 absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoint, const Options& options) {
   const Url url = split_url(endpoint);
   if (!url.scheme.empty() && !url.is_unix() && !url.is_http())
-    return invalid_argument(
-        fmt::format("endpoint \"{}\" has an unknown scheme; use https, http, unixs or unix", endpoint));
+    return invalid_argument(fmt::format("endpoint \"{}\" has an unknown scheme; use https, http, unixs or unix",
+                                        without_url_secrets(endpoint)));
   grpc::GrpcClientOptions client;
   std::string server_name;
   if (url.is_unix()) {
     client.unix_path = url.user + url.socket_path();
-    if (client.unix_path.empty()) return unusable_endpoint(endpoint);
+    if (client.unix_path.empty()) return unusable_endpoint(without_url_secrets(endpoint));
     const std::string file = client.unix_path.substr(client.unix_path.rfind('/') + 1);
     const auto is_plain = [](unsigned char c) {
       return std::isalnum(c) || c == ':' || c == '.' || c == '-' || c == '_';
@@ -114,7 +114,7 @@ absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoi
     server_name = file.substr(0, file.rfind(':'));
   } else {
     const std::optional<uint16_t> port = url.port_number();
-    if (!port) return unusable_endpoint(endpoint);
+    if (!port) return unusable_endpoint(without_url_secrets(endpoint));
     client.port = *port;
     // NET-05: without a host, Go connects to this machine.
     const bool has_host = !url.host.starts_with(':');
