@@ -79,7 +79,20 @@ GuardedNode::GuardedNode(const raft::Config& config, bool lacks_entries, bool ha
       silent_ticks_max_(config.election_tick),
       rollback_(raft(), config, lacks_entries),
       reboot_(raft(), config, has_unconfirmed_end),
-      conf_state_(config.storage->initial_state().conf_state) {}
+      conf_state_(config.storage->initial_state().conf_state) {
+  if (!mutant("server.campaigns_with_old_voters")) commit_superseded_changes();
+}
+
+// A leader appends a membership change only after the previous one is committed. But a crash can cut a write between the
+// entries and the commit index. The voters of two changes ago may have a majority that doesn't overlap today's.
+void GuardedNode::commit_superseded_changes() {
+  const auto uncommitted = raft().log().entries(committed() + 1, UINT64_MAX);
+  CHECK(uncommitted.ok());
+  Index previous, last;
+  for (const raft::Entry& entry : *uncommitted)
+    if (entry.type != raft::EntryType::normal) previous = std::exchange(last, entry.index);
+  if (previous) commit_to(previous);
+}
 
 void GuardedNode::tick() {
   if (quiet_ticks_ > 0) --quiet_ticks_;

@@ -93,6 +93,7 @@ class GuardedNode : private raft::RawNode {
   bool is_only_voter_another() const;
   std::string_view rejection_reason(const raft::Message& message) const;
   void learn_commit_from(const raft::Message& request);
+  void commit_superseded_changes();
   void step_down_if_fenced();
   bool admit(const raft::Message& message);
   void drop_repeated_acknowledgements(std::vector<raft::Message>& responses);

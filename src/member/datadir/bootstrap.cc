@@ -283,10 +283,10 @@ absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfS
   for (MemberId id : ids)
     if (id != log.member) append({.type = raft::ConfChangeType::remove_node, .node_id = id});
   if (!forced.empty()) {
-    if (absl::Status s = log.wal->save({}, forced); !s.ok())
+    state.commit = forced.back().index;
+    if (absl::Status s = log.wal->save(state, forced); !s.ok())
       return with_prefix("failed to save hard state and entries", s);
     entries.insert(entries.end(), forced.begin(), forced.end());
-    state.commit = entries.back().index;
   }
   // A snapshot follows at once, and is valid only up to the commit index in the WAL.
   if (log.is_trimmed) RETURN_IF_ERROR(log.wal->save(state, {}));

@@ -17,6 +17,7 @@ class GuardedNodeTest : public testing::Test {
   GuardedNode make_node(std::vector<MemberId> voters, bool check_quorum = false, bool has_rebooted = false) {
     EXPECT_TRUE(storage_.apply_snapshot({.metadata = {{.voters = std::move(voters)}, kFirstIndex, Term(1)}}));
     storage_.set_hard_state({.term = Term(1), .commit = kFirstIndex});
+    if (!uncommitted_.empty()) storage_.append(uncommitted_);
     raft::Config config;
     config.id = MemberId(1);
     config.applied = kFirstIndex;
@@ -35,10 +36,20 @@ class GuardedNodeTest : public testing::Test {
     }
   }
 
+  std::vector<raft::Entry> uncommitted_;  // at the start
   raft::MemoryStorage storage_;
   NullLogger log_;
   RaftLog raft_log_{log_};
 };
+
+TEST_F(GuardedNodeTest, DoesNotCampaignWithVotersThatAreTwoChangesOld) {
+  for (const auto type : {raft::EntryType::conf_change, raft::EntryType::normal, raft::EntryType::conf_change})
+    uncommitted_.push_back({.type = type, .term = Term(1), .index = kFirstIndex + 1 + uncommitted_.size()});
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  node.campaign();
+  EXPECT_EQ(node.state(), raft::StateType::follower);
+  EXPECT_EQ(node.ready().hard_state.value_or(raft::HardState()).commit, kFirstIndex + 1);
+}
 
 TEST_F(GuardedNodeTest, VoteRequestsWaitForTheDisk) {
   GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
