@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/mutant.h"
 #include "client/encoding.h"
 #include "client/txn.h"
 #include "fmt/format.h"
@@ -47,10 +48,8 @@ Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, con
       done_(std::move(done)),
       steps_(client, options) {
   const pb::RequestOp oldest = op::get(first_created(request_.name + "/"));
-  const Txn enter = Txn()
-                        .when(create_revision_of(key_) == 0)
-                        .then(op::put(key_, request_.value, request_.lease), oldest)
-                        .otherwise(op::get(key_), oldest);
+  const pb::RequestOp put = op::put(key_, request_.value, request_.lease);
+  const Txn enter = Txn().when(create_revision_of(key_) == 0).then(put, oldest).otherwise(put, oldest, op::get(key_));
   steps_.call(enter.request(), [this](const absl::Status& status, pb::TxnResponse& response) {
     if (!status.ok()) return finish(status);
     on_entered(response);
@@ -59,29 +58,17 @@ Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, con
 
 void Candidate::on_entered(const pb::TxnResponse& response) {
   const auto has_key = [&](int index) { return !response.responses(index).response_range().kvs().empty(); };
-  if (response.responses_size() != 2 || !has_key(1) || (!response.succeeded() && !has_key(0)))
+  if (response.responses_size() != (response.succeeded() ? 2 : 3) || !has_key(1) ||
+      (!response.succeeded() && !has_key(2)))
     return finish(absl::InternalError("the response is incomplete"));
   has_entered_ = true;
   header_ = response.header();
-  revision_ = header_.revision();
-  if (!response.succeeded()) {
-    const mvccpb::KeyValue& own = response.responses(0).response_range().kvs(0);
-    revision_ = own.create_revision();
-    if (request_.goal == Goal::lead && own.value() != request_.value) return replace_value();
-  }
+  written_at_ = header_.revision();
+  revision_ = response.succeeded() ? written_at_ : response.responses(2).response_range().kvs(0).create_revision();
   const mvccpb::KeyValue& oldest = response.responses(1).response_range().kvs(0);
   if (oldest.create_revision() == revision_) return finish(absl::OkStatus());
   if (request_.goal == Goal::try_lock) return withdraw(failed_precondition("mutex: Locked by another session"));
   wait();
-}
-
-void Candidate::replace_value() {
-  steps_.call(proclamation(key_, revision_, request_.lease, request_.value),
-              [this](const absl::Status& status, pb::TxnResponse& response) {
-                if (!status.ok()) return withdraw(status);
-                if (!response.succeeded()) return withdraw(error(EtcdError::election_not_leader));
-                wait();
-              });
 }
 
 void Candidate::wait() {
@@ -96,10 +83,20 @@ void Candidate::check_key() {
   steps_.call(op::get(key_).request_range(), [this](const absl::Status& status, pb::RangeResponse& own) {
     if (!status.ok()) return withdraw(status);
     if (request_.goal != Goal::lead) header_ = own.header();
-    if (own.kvs_size() != 0 && own.kvs(0).create_revision() == revision_) return finish(status);
+    if (own.kvs_size() != 0 && own.kvs(0).create_revision() == revision_)
+      return own.kvs(0).mod_revision() == written_at_ ? finish(status) : write_key_again();
     revision_ = 0;
     finish(lost_error());
   });
+}
+
+void Candidate::write_key_again() {
+  steps_.call(proclamation(key_, revision_, request_.lease, request_.value),
+              [this](const absl::Status& status, pb::TxnResponse& response) {
+                if (!status.ok()) return withdraw(status);
+                if (!response.succeeded()) revision_ = 0;
+                finish(response.succeeded() ? status : lost_error());
+              });
 }
 
 absl::Status Candidate::lost_error() const {
@@ -111,8 +108,11 @@ void Candidate::withdraw(const absl::Status& reason) {
   if (!done_) return;
   if (revision_ == 0) return steps_.pause({}, [this, reason] { finish(reason); });
   steps_.set_timeout(kWithdrawTimeout);
-  steps_.call(resignation(key_, revision_), [this, reason](const absl::Status& status, pb::TxnResponse&) {
-    if (status.ok()) revision_ = 0;
+  const pb::TxnRequest erase = mutant("client.cleanup_removes_retry")
+                                   ? resignation(key_, revision_)
+                                   : Txn().when(mod_revision_of(key_) == written_at_).then(op::erase(key_)).request();
+  steps_.call(erase, [this, reason](const absl::Status& status, pb::TxnResponse& response) {
+    if (status.ok() && response.succeeded()) revision_ = 0;
     finish(reason);
   });
 }

@@ -31,7 +31,10 @@ pb::TxnRequest resignation(const std::string& key, int64_t revision);
 void wait_for_older_keys(Steps& steps, Watcher& watcher, const std::string& prefix, int64_t revision, Steps::Done done);
 
 // One attempt to acquire a lock or win an election. Puts the key "NAME/LEASE", and wins when that is the oldest key
-// with the prefix "NAME/". Goal::try_lock fails instead of waiting. A failed attempt deletes its key.
+// with the prefix "NAME/". Goal::try_lock fails instead of waiting.
+//
+// All attempts with one lease share the key, and a retry may overtake the attempt that it replaces. So an attempt wins only
+// if it has written the key last, and a failed one deletes the key only if it has written it last.
 class Candidate {
  public:
   enum class Goal : uint8_t { lock, try_lock, lead };
@@ -62,15 +65,16 @@ class Candidate {
 
  private:
   void on_entered(const pb::TxnResponse& response);
-  void replace_value();
   void wait();
   void check_key();
+  void write_key_again();
   void finish(const absl::Status& status) { std::exchange(done_, nullptr)(status); }
 
   Watcher& watcher_;
   const Request request_;
   const std::string key_;
   int64_t revision_ = 0;
+  int64_t written_at_ = 0;  // the revision of its last put
   bool has_entered_ = false;
   pb::ResponseHeader header_;
   Steps::Done done_;  // null after the end
