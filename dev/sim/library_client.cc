@@ -46,10 +46,7 @@ api::ResponseDone reading_slowly(Machine& machine, api::Done done) {
 // Reads the remaining chunks, and joins them with those in `bytes` to one RangeResponse.
 void read_chunks(Machine& machine, std::unique_ptr<api::ResponseStream> stream, std::string bytes, api::Done done) {
   api::ResponseStream& chunks = *stream;
-  if (chunks.is_done()) {
-    if (const absl::Status status = chunks.final_status(); !status.ok()) return done(status);
-    return done(apply::serialize(decode<pb::RangeStreamResponse>(bytes).range_response()));
-  }
+  if (chunks.is_done()) return done(apply::serialize(decode<pb::RangeStreamResponse>(bytes).range_response()));
   chunks.next([&machine, stream = std::move(stream), bytes = std::move(bytes),
                done = std::move(done)](absl::StatusOr<std::string> chunk) mutable {
     if (!chunk.ok()) return done(chunk.status());
@@ -101,6 +98,9 @@ void serve_call(Machine& machine, const api::CallContext& context, std::string_v
     return to.lease.revoke(context, decode<pb::LeaseRevokeRequest>(bytes), bytes, std::move(done));
   if (method == "LeaseKeepAlive")
     return to.lease.keep_alive(context, LeaseId(decode<pb::LeaseKeepAliveRequest>(bytes).id()), std::move(done));
+  if (method == "LeaseTimeToLive")
+    return to.lease.time_to_live(context, decode<pb::LeaseTimeToLiveRequest>(bytes), limits::kOwnRequest,
+                                 std::move(done));
   if (method == "Defragment") return to.maintenance.defragment(context, limits::kOwnRequest, std::move(done));
   if (method == "Alarm") return to.maintenance.alarm(context, decode<pb::AlarmRequest>(bytes), bytes, std::move(done));
   serve_auth_call(to.auth, context, method, bytes, std::move(done));

@@ -194,9 +194,9 @@ void SimRemoteCalls::promote(const Request& request, MemberId id, const std::str
 }
 
 namespace {
-// Peers distinguish only these two errors.
+// Peers distinguish only this error.
 absl::Status as_peers_see(const absl::Status& status) {
-  if (is(status, EtcdError::lease_not_found) || is(status, EtcdError::timeout_wait_applied_index)) return status;
+  if (is(status, EtcdError::lease_not_found)) return status;
   return unavailable(message(status));
 }
 }  // namespace

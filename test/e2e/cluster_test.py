@@ -137,6 +137,16 @@ class PeerPort(unittest.TestCase):
         response, body = self.ask("GET", f"/raft/stream/message/{other}", {**self.introduction(), "X-Raft-To": "1"})
         self.assertEqual((response.status, body), (412, "to field mismatch\n"))
 
+    # RAFT-21
+    def test_a_removed_member_is_told(self):
+        member = self.cluster.members[0]
+        added = member.etcdctl_when_healthy("member", "add", "gone", "--learner", "--peer-urls=http://127.0.0.1:1", "-w", "json")
+        removed = json.loads(added)["member"]["ID"]
+        member.etcdctl("member", "remove", f"{removed:x}")
+        sender = bytes(removed >> shift & 127 | 128 * (shift < 63) for shift in range(0, 64, 7))
+        response, body = self.ask("POST", "/raft", self.introduction(), bytes([0x08, 9, 0x18]) + sender)
+        self.assertEqual((response.status, body), (403, "cannot process message from removed member\n"))
+
     # RAFT-16, RAFT-17, RAFT-21
     def test_malformed_posts(self):
         response, body = self.ask("POST", "/raft", self.introduction(), b"\xff\xff")

@@ -128,22 +128,17 @@ namespace {
 constexpr size_t kFirstConnections = 16;
 constexpr env::Duration kWaitMax = std::chrono::milliseconds(20);
 constexpr size_t kLookUpBytesMax = 100 << 20;  // a response with a lease's keys; as in etcd
+constexpr std::string_view kLeaseNotFound = "lease not found";
 constexpr env::Duration kIdleMax = std::chrono::seconds(30);
 
 absl::Status unreachable(std::string_view why) { return make_status(absl::StatusCode::kUnavailable, why); }
 
 absl::StatusOr<std::string> read_response(const absl::Status& status, http::HttpResponse response) {
   if (!status.ok()) return status;
-  switch (response.status) {
-    case 200:
-      return std::move(response.body);
-    case 404:
-      return error(EtcdError::lease_not_found);
-    case 408:
-      return unreachable(kApplyTimeout);
-    default:
-      return unreachable(fmt::format("lease: unknown error({})", response.body));
-  }
+  if (response.status == 200) return std::move(response.body);
+  // A reverse proxy in front of the leader has its own 404.
+  if (response.status == 404 && response.body.starts_with(kLeaseNotFound)) return error(EtcdError::lease_not_found);
+  return unreachable(fmt::format("lease: unknown error({})", response.body));
 }
 
 }  // namespace
@@ -289,8 +284,7 @@ bool is_acceptable(http::HttpExchange& exchange) {
 
 // The status matters to the sender: it retries after most errors, but 404 is final.
 void respond_with_error(http::HttpExchange& exchange, const absl::Status& status, int otherwise) {
-  if (is(status, EtcdError::lease_not_found)) return reply_plain_error(exchange, 404, "lease not found");
-  if (is(status, EtcdError::timeout_wait_applied_index)) return reply_plain_error(exchange, 408, kApplyTimeout);
+  if (is(status, EtcdError::lease_not_found)) return reply_plain_error(exchange, 404, kLeaseNotFound);
   reply_plain_error(exchange, otherwise, message(status));
 }
 

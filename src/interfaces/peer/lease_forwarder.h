@@ -28,8 +28,6 @@ namespace holdfast::peer {
 inline constexpr char kLeasesPath[] = "/leases";
 inline constexpr char kLeasesInternalPath[] = "/leases/internal";
 inline constexpr size_t kLeaseRequestBytesMax = 64 * 1024;  // VD-26
-// Body of the response with status 408, from a leader that hasn't applied all committed entries yet.
-inline constexpr std::string_view kApplyTimeout = "waiting for node to catch up its applied index has timed out";
 
 // etcdserverpb.LeaseKeepAliveRequest and LeaseKeepAliveResponse, without a header.
 std::string encode_renew_request(LeaseId id);

@@ -18,7 +18,7 @@ constexpr std::string_view kMessagePath = "/raft";
 constexpr std::string_view kSnapshotPath = "/raft/snapshot";
 constexpr std::string_view kProbingPath = "/raft/probing";
 
-// Rejects a message that raft must not process. Like etcd, it closes the connection in the middle of the chunked body
+// Rejects a message for another member. Like etcd, it closes the connection in the middle of the chunked body
 // and gives no reason: a sender that interprets the response could conclude that it was removed.
 void reply_processing_error(http::HttpExchange& exchange, const Identity& self) {
   exchange.start(500, error_fields(self));
@@ -113,7 +113,10 @@ void RaftEndpoints::serve_message(const http::HttpExchangeRef& exchange, std::st
     return reply_error(*exchange, environment.self, 400, "error unmarshalling raft message");
   }
   received_bytes(environment.metrics, transport_.series_name(message->from)).add(static_cast<double>(body.size()));
-  if (rejection(environment, *message)) return reply_processing_error(*exchange, environment.self);
+  if (const auto why = rejection(environment, *message)) {
+    if (!environment.member.is_removed(message->from)) return reply_processing_error(*exchange, environment.self);
+    return reply_error(*exchange, environment.self, 403, *why);  // RAFT-21
+  }
   std::vector<raft::Message> messages;
   messages.push_back(*std::move(message));
   // Respond after raft has processed the message: a sender has at most four posts in progress.

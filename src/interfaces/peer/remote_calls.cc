@@ -158,8 +158,10 @@ void RemoteCalls::promote(const Request& request, MemberId id, const std::string
       }
       case 408:
         return done(error(EtcdError::timeout));
-      case 404:
-        return done(error(EtcdError::member_not_found));
+      case 404:  // a reverse proxy has its own
+        return done(body.contains("ID not found") || body.contains("not found in cluster")
+                        ? error(EtcdError::member_not_found)
+                        : unknown());
       case 412:
         if (says(EtcdError::learner_not_ready)) return done(error(EtcdError::learner_not_ready));
         if (says(EtcdError::member_not_learner)) return done(error(EtcdError::member_not_learner));

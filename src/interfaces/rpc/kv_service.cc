@@ -28,7 +28,7 @@ struct Exchange : std::enable_shared_from_this<Exchange> {
     if (std::exchange(pumping, true)) return;
     while (stream != nullptr && !reading && !call->done()) {
       if (stream->is_done()) {
-        call->finish(to_wire(stream->final_status()));
+        call->finish(absl::OkStatus());
         break;
       }
       if (call->is_full()) break;  // until on_drained()

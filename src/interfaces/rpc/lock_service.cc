@@ -224,9 +224,7 @@ class ObserverSession final : public grpc::StreamSession {
  private:
   void read_next() {
     observer_->next(leader_, std::nullopt, [this](const absl::Status& status) {
-      // etcd ends the stream with OK after any error, but it never throttles an observer.
-      if (is(status, EtcdError::too_many_requests)) return call_->finish(to_wire(status));
-      if (!status.ok()) return call_->finish(absl::OkStatus());
+      if (!status.ok()) return call_->finish(to_wire(status));  // etcd ends the stream with OK (ELC-04)
       epb::LeaderResponse response;
       *response.mutable_header() = leader_.header();
       *response.mutable_kv() = std::move(*leader_.mutable_kvs(0));

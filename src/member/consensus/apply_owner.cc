@@ -174,8 +174,9 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
     if (entry.term == term_begun_ && !mutant("server.ignored_conf_change_begins_a_term")) return;
     term_begun_ = entry.term;
     parts_.raft.executor().post([this] { parts_.reads.on_first_commit_in_term(); });
-    const bool leading = parts_.raft_state.is_leader();
+    const bool leading = parts_.raft_state.is_leader() && parts_.raft_state.term() == entry.term;
     for (ApplyListener* listener : listeners_) listener->on_first_commit_in_term(leading);
+    parts_.raft_state.set_begun_term(entry.term);
     return;
   }
   if (entry_listener_ != nullptr && should_apply) entry_listener_->before_request(entry);
@@ -187,7 +188,7 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
   std::unique_ptr<apply::Result> result =
       parts_.machine.apply(*request, {.should_apply = should_apply, .has_waiter = has_waiter});
   if (result == nullptr) return;
-  if (!is(result->status, EtcdError::no_space) || parts_.machine.no_space_alarm()) {
+  if (!result->exceeds_quota || parts_.machine.no_space_alarm()) {
     responses_.push_back({id, std::move(result)});
     return;
   }

@@ -180,8 +180,6 @@ void Consensus::open_apply() {
   state_.on_cluster_version_lowered([this] { snapshots_->force(); });
   apply->add_listener(*state_.watch_publisher);
   apply->add_listener(*snapshots_);
-  applied = std::make_unique<AppliedWaits>(executors.timers, shared_.raft_state);
-  apply->add_listener(*applied);
   snapshot_sender = std::make_unique<SnapshotSender>(SnapshotSender::Parts{.apply = executors.apply,
                                                                            .machine = *state_.machine,
                                                                            .snapshots = shared_.backend_snapshots,
@@ -238,7 +236,6 @@ void Consensus::stop(Task stopped) {
       writer_->stop();
       dependencies_.executors.apply.post([this, stopped = std::move(stopped)]() mutable {
         apply->stop();
-        applied->stop();
         state_.watch_feed->close();
         snapshot_sender->stop();
         repair_source->stop();

@@ -80,7 +80,6 @@ class Consensus {
   std::unique_ptr<RaftOwner> raft;
   std::unique_ptr<ReadIndex> reads;  // confirms linearizable reads
   std::unique_ptr<ApplyOwner> apply;
-  std::unique_ptr<AppliedWaits> applied;  // lets callers wait until the commit index is applied
   std::unique_ptr<SnapshotSender> snapshot_sender;
   std::unique_ptr<LogCatchUp> catch_up;         // sends entries from the WAL to lagging followers
   std::unique_ptr<RepairSource> repair_source;  // sends data to members whose database is corrupt

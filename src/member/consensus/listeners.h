@@ -19,7 +19,7 @@ class ApplyListener {
   virtual void before_responses() {}
   // Called after each batch, when reads see everything up to `index`.
   virtual void on_applied(Index index, Term term) {}
-  // Called when the first entry of a leader's term is applied. `leading` is true if this member is the leader.
+  // Called when the first entry of a leader's term is applied. `leading` is true if this member still leads in that term.
   virtual void on_first_commit_in_term(bool leading) {}
   virtual void on_removed_from_cluster() {}
   // Called after a snapshot has replaced the state, instead of on_applied(). The state includes everything up to

@@ -61,7 +61,7 @@ struct MemberShared {
   explicit MemberShared(const MemberDependencies& dependencies)
       : request_metrics(dependencies.environment.metrics),
         waits(dependencies.environment.clock, request_metrics),
-        ids(dependencies.log.member, dependencies.environment.clock.unix_nanoseconds()),
+        ids(dependencies.log.member, dependencies.environment.random.next()),
         raft_log(dependencies.environment.log),
         view(dependencies.log.member, dependencies.log.cluster, raft_state, dependencies.config.learner_serves_clients),
         backend_snapshots(dependencies.executors.bulk, dependencies.environment.metrics),

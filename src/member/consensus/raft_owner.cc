@@ -75,7 +75,6 @@ void RaftOwner::restart_ticks() {
   executor_.cancel(tick_timer_);
   next_tick_ = executor_.now();
   last_tick_ = next_tick_;
-  raft_state_.set_ticked(last_tick_);
   arm_tick();
 }
 
@@ -108,12 +107,6 @@ void RaftOwner::tick() {
               {{"heartbeat-interval", env::in_seconds(options_.heartbeat_interval)},
                {"took", env::in_seconds(now - last_tick_)}});
   }
-  // A leader may have been replaced during a pause. It notices that at the second check of its quorum at the latest.
-  if (now - last_tick_ > Leadership::kLateTicks * options_.heartbeat_interval && raft_state_.is_leader() &&
-      alone_since_ == Index(0))
-    doubtful_ticks_ = 2 * options_.config.election_tick;
-  doubtful_ticks_ = raft_state_.is_leader() ? std::max(doubtful_ticks_ - 1, 0) : 0;
-  if (doubtful_ticks_ == 0) raft_state_.set_ticked(now);
   last_tick_ = now;
   node_.tick();
   snapshots_->on_tick();

@@ -196,7 +196,6 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   env::TimerId tick_timer_ = 0;
   env::Instant next_tick_;
   env::Instant last_tick_;
-  int doubtful_ticks_ = 0;  // until a leader that was paused trusts its leadership again
   env::Instant leader_elected_at_;
 
   struct {

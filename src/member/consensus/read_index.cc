@@ -21,7 +21,7 @@ constexpr env::Duration kRoundSpacingMin = std::chrono::microseconds(200);
 constexpr size_t kRoundsMax = 2 * kRoundsPerRoundTime;
 }  // namespace
 
-ReadIndex::ReadIndex(env::Executor& executor, RequestIdGenerator& ids, const PublishedRaftState& raft_state,
+ReadIndex::ReadIndex(env::Executor& executor, RequestIdGenerator& ids, PublishedRaftState& raft_state,
                      ReadIndexRequester& raft, Logger& log, env::Metrics& metrics, Options options)
     : executor_(executor),
       ids_(ids),
@@ -128,6 +128,7 @@ void ReadIndex::on_read_states(const std::vector<raft::ReadState>& states) {
       continue;
     }
     round_time_.add(round->began, executor_.now());
+    raft_state_.set_confirmed_at(round->began);
     for (auto count = round - rounds_.begin() + 1; count > 0; --count) confirm_oldest_round(state.index);
     restart_retry_timer();
     begin_round();
@@ -138,6 +139,12 @@ void ReadIndex::confirm_oldest_round(Index index) {
   std::vector<Reader> readers = std::move(rounds_.front().readers);
   rounds_.pop_front();
   if (raft_state_.applied() >= index) return respond(readers, absl::OkStatus());
+  if (!std::ranges::all_of(readers, &Reader::waits_for_apply)) {
+    std::vector<Reader> ready;
+    for (Reader& reader : std::exchange(readers, {}))
+      (reader.waits_for_apply ? readers : ready).push_back(std::move(reader));
+    respond(ready, absl::OkStatus());
+  }
   if (!confirmed_.empty() && confirmed_.back().index > index) index = confirmed_.back().index;
   confirmed_.push_back({index, std::move(readers)});
 }
@@ -208,52 +215,6 @@ void ReadIndex::close(const absl::Status& status) {
   respond(next_, status);
   for (Confirmed& confirmed : confirmed_) respond(confirmed.readers, status);
   confirmed_.clear();
-}
-
-namespace {
-constexpr env::Duration kTimeout = std::chrono::seconds(1);
-}  // namespace
-
-AppliedWaits::~AppliedWaits() { timers_.cancel(timer_); }
-
-void AppliedWaits::wait(env::Executor& reply_on, Done done) {
-  const MutexLock lock(mutex_);
-  Waiter waiter{raft_state_.committed(), timers_.now() + kTimeout, &reply_on, std::move(done)};
-  if (stopped_) return respond(std::move(waiter), error(EtcdError::stopped));
-  if (waiter.index <= raft_state_.applied()) return respond(std::move(waiter), absl::OkStatus());
-  waiters_.push_back(std::move(waiter));
-  if (timer_ == 0) timer_ = timers_.post_at(waiters_.front().deadline, [this] { expire(); });
-}
-
-void AppliedWaits::on_applied(Index index, Term) {
-  const MutexLock lock(mutex_);
-  while (!waiters_.empty() && waiters_.front().index <= index) {
-    respond(std::move(waiters_.front()), absl::OkStatus());
-    waiters_.pop_front();
-  }
-}
-
-void AppliedWaits::expire() {
-  const MutexLock lock(mutex_);
-  timer_ = 0;
-  while (!waiters_.empty() && waiters_.front().deadline <= timers_.now()) {
-    respond(std::move(waiters_.front()), error(EtcdError::timeout_wait_applied_index));
-    waiters_.pop_front();
-  }
-  if (!waiters_.empty()) timer_ = timers_.post_at(waiters_.front().deadline, [this] { expire(); });
-}
-
-void AppliedWaits::stop() {
-  const MutexLock lock(mutex_);
-  stopped_ = true;
-  timers_.cancel(std::exchange(timer_, 0));
-  for (Waiter& waiter : waiters_) respond(std::move(waiter), error(EtcdError::stopped));
-  waiters_.clear();
-}
-
-void AppliedWaits::respond(Waiter waiter, absl::Status status) {
-  env::Executor* executor = waiter.reply_on;
-  executor->post([done = std::move(waiter.done), status = std::move(status)]() mutable { done(std::move(status)); });
 }
 
 }  // namespace holdfast::consensus

@@ -6,8 +6,6 @@
 // commit index with a new request id. The request is repeated, with another new id, every 500 ms and when the leader
 // has committed the first entry of its term. A response confirms all rounds that had begun when its request was sent.
 // Their readers are released as soon as its index is applied; the next round doesn't wait for that.
-//
-// AppliedWaits queues callers until this member has applied every entry that was committed when they began to wait.
 #pragma once
 
 #include <deque>
@@ -18,7 +16,6 @@
 #include "base/log.h"
 #include "base/mutex.h"
 #include "base/task.h"
-#include "consensus/listeners.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/request_path.h"
 #include "consensus/wait_table.h"
@@ -42,8 +39,8 @@ class ReadIndex {
     env::Duration request_timeout;  // a round fails if raft hasn't confirmed it within this time
     env::Duration retry = std::chrono::milliseconds(500);
   };
-  ReadIndex(env::Executor& executor, RequestIdGenerator& ids, const PublishedRaftState& raft_state,
-            ReadIndexRequester& raft, Logger& log, env::Metrics& metrics, Options options);
+  ReadIndex(env::Executor& executor, RequestIdGenerator& ids, PublishedRaftState& raft_state, ReadIndexRequester& raft,
+            Logger& log, env::Metrics& metrics, Options options);
   ~ReadIndex();
 
   struct Reader {
@@ -51,6 +48,7 @@ class ReadIndex {
     ReadDone done;
     env::Instant deadline = kNoDeadline;
     const limits::Requester* client = &limits::kOwnRequest;  // must exist until `done` runs
+    bool waits_for_apply = true;
   };
   // Queues a read for the next round. `reader.done` runs on `reply_on` when the read may proceed or has failed. Any
   // thread.
@@ -91,7 +89,7 @@ class ReadIndex {
 
   env::Executor& executor_;
   RequestIdGenerator& ids_;
-  const PublishedRaftState& raft_state_;
+  PublishedRaftState& raft_state_;
   ReadIndexRequester& raft_;
   Logger& log_;
   env::Counter& slow_;
@@ -107,42 +105,6 @@ class ReadIndex {
   std::deque<Confirmed> confirmed_;  // rising by index; wait for apply
   env::TimerId retry_timer_ = 0;
   absl::Status closed_;
-};
-
-// Queue of callers that wait until this member has applied every entry that is committed now (etcd waitAppliedIndex). A
-// wait fails after one second, as in etcd.
-class AppliedWaits : public ApplyListener {
- public:
-  // `timers` runs the timeouts, so it must not be blocked while apply is.
-  AppliedWaits(env::Executor& timers, const PublishedRaftState& raft_state)
-      : timers_(timers), raft_state_(raft_state) {}
-  ~AppliedWaits() override;
-
-  // Thread-safe. Calls `done` on `reply_on`, never inside the call. Errors: timeout_wait_applied_index, stopped.
-  using Done = UniqueFunction<void(absl::Status)>;
-  void wait(env::Executor& reply_on, Done done);
-
-  void on_applied(Index index, Term term) override;
-  void on_installed(Index index) override { on_applied(index, Term()); }
-  // Fails all waits, and all later ones, with `stopped`.
-  void stop();
-
- private:
-  struct Waiter {
-    Index index;
-    env::Instant deadline;
-    env::Executor* reply_on;
-    Done done;
-  };
-  void expire();
-  static void respond(Waiter waiter, absl::Status status);
-
-  env::Executor& timers_;
-  const PublishedRaftState& raft_state_;
-  Mutex mutex_;
-  std::deque<Waiter> waiters_ ABSL_GUARDED_BY(mutex_);  // in ascending order of index and of deadline
-  env::TimerId timer_ ABSL_GUARDED_BY(mutex_) = 0;
-  bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace holdfast::consensus

@@ -63,6 +63,8 @@ class LinearizableReader {
   // timeout*, leader_changed or stopped. A read whose deadline has passed or whose client has gone fails with timeout
   // or canceled at the next periodic check.
   virtual void wait_read(const CallContext& context, ReadDone done) = 0;
+  // Like wait_read(), but needn't wait for apply once a quorum has confirmed the leader.
+  virtual void wait_for_quorum(const CallContext& context, ReadDone done) { wait_read(context, std::move(done)); }
   // Returns true if a linearizable read may begin now, without wait_read(). That is so in a cluster of one member.
   virtual bool can_read_now() const { return false; }
 };

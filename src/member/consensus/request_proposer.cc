@@ -93,6 +93,10 @@ void RequestProposer::wait_read(const CallContext& context, ReadDone done) {
   reads_.add({context.reply_on, std::move(done), context.deadline, context.client});
 }
 
+void RequestProposer::wait_for_quorum(const CallContext& context, ReadDone done) {
+  reads_.add({context.reply_on, std::move(done), context.deadline, context.client, /*waits_for_apply=*/false});
+}
+
 bool RequestProposer::can_read_now() const { return raft_state_.has_applied_all_acknowledged(); }
 
 void RequestProposer::propose_conf_change(const CallContext& context, raft::ConfChange change, ProposalDone done) {

@@ -42,6 +42,7 @@ class RequestProposer : public Proposer, public ConfChangeProposer, public Linea
 
   void propose(const CallContext& context, api::Command command, std::string_view request, ProposalDone done) override;
   void wait_read(const CallContext& context, ReadDone done) override;
+  void wait_for_quorum(const CallContext& context, ReadDone done) override;
   bool can_read_now() const override;
 
   void propose_put(const CallContext& context, const api::PutView& request, ProposalDone done) override;

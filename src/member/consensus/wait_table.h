@@ -23,16 +23,15 @@
 
 namespace holdfast::consensus {
 
-// RequestIdGenerator creates unique request ids without coordination between members (etcd pkg/idutil; PUT-04):
+// RequestIdGenerator creates request ids without coordination between members (PUT-04):
 //
-//   | 16 bits: low bits of the member id | 40 bits: unix milliseconds at start | 8 bits: counter |
+//   | 16 bits: low bits of the member id | 48 bits: a counter that begins at a random number |
 //
-// next() adds one to the lower 48 bits, so the counter may grow into the time bits. A restart can repeat ids only if it
-// happens within the same millisecond, if the clock went back, or if the member had used more than 256 ids per
-// millisecond on average. Thread-safe.
+// etcd begins at the time. Two members with the same prefix then reach the same ids, and take each other's results for
+// their own. Thread-safe.
 class RequestIdGenerator {
  public:
-  RequestIdGenerator(MemberId member, int64_t unix_nanoseconds);
+  RequestIdGenerator(MemberId member, uint64_t random);
   uint64_t next();
 
  private:

@@ -118,6 +118,7 @@ void AutoCompactor::compact(Revision revision) {
   std::string request;  // etcdserverpb.CompactionRequest{revision = 1}
   wire::Writer(request).put_nonzero_int64(1, revision.value);
   const env::Instant began = parts_.executor.now();
+  if (const absl::Status status = parts_.check(revision); !status.ok()) return on_compacted(revision, status, began);
   parts_.proposer.propose({.reply_on = &parts_.executor}, api::Command::compaction, request,
                           [this, revision, began](std::unique_ptr<apply::Result> result) {
                             on_compacted(revision, result->status, began);

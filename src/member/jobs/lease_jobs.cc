@@ -24,8 +24,8 @@ void LeaseCheckpointer::run() {
       [this](lease::Lessor& lessor) { return lessor.checkpoints_due(parts_.executor.now(), kCheckpointsPerEntry); });
   if (due.empty()) return;
   under_way_ = true;
-  parts_.leadership.ensure(parts_.executor, [this, due = std::move(due)](bool leads) {
-    if (leads) return propose(due);
+  parts_.leadership.confirm({.reply_on = &parts_.executor}, [this, due = std::move(due)](const absl::Status& leads) {
+    if (leads.ok()) return propose(due);
     under_way_ = false;
   });
 }
@@ -96,9 +96,9 @@ void LeaseExpirer::run() {
   if (expired.empty()) return;
   due_.assign(expired.begin(), expired.end());
   if (mutant("server.deposed_leader_revokes_leases")) return revoke_next();
-  leadership_.ensure(executor_, [this](bool leads) {
+  leadership_.confirm({.reply_on = &executor_}, [this](const absl::Status& leads) {
     // The lessor returns these leases again later.
-    if (!leads) due_.clear();
+    if (!leads.ok()) due_.clear();
     revoke_next();
   });
 }

@@ -378,7 +378,8 @@ void MemberJobs::listen(Member::Events events) {
                                  .log = environment.log,
                                  .files = environment.files,
                                  .file_executor = executors.bulk,
-                                 .samples_path = config.member_dir() + "/compaction"},
+                                 .samples_path = config.member_dir() + "/compaction",
+                                 .check = [this](Revision at) { return services_.mixed_cluster.check_compaction(at); }},
       config.auto_compaction));
   add_disk_monitors();
   add(std::make_unique<jobs::LeaseCheckpointer>(jobs::LeaseCheckpointer::Parts{.executor = executors.apply,

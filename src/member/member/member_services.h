@@ -6,8 +6,8 @@
 
 #include "auth/password.h"
 #include "consensus/consensus.h"
+#include "consensus/leadership.h"
 #include "consensus/member_dependencies.h"
-#include "consensus/published_raft_state.h"
 #include "consensus/replicated_state.h"
 #include "consensus/request_proposer.h"
 #include "jobs/version_monitor.h"

@@ -3,9 +3,11 @@
 #include <string>
 #include <utility>
 
+#include "api/go_protobuf.h"
 #include "base/errors.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
+#include "server/auth_change_check.h"
 
 namespace holdfast::server {
 
@@ -46,8 +48,17 @@ void Admission::propose(const api::CallContext& context, api::Command command, s
 MixedClusterCheck::Verdict Admission::check(const auth::Caller& caller, api::Command command,
                                             std::string_view request) const {
   absl::Status status = parts_.auth.check(caller, command, request);
-  if (!status.ok() || !parts_.mixed_cluster.is_needed()) return {std::move(status)};
-  return parts_.mixed_cluster.check(caller, command, request);
+  if (!status.ok()) return {std::move(status)};
+  MixedClusterCheck::Verdict verdict;
+  if (parts_.mixed_cluster.is_needed()) verdict = parts_.mixed_cluster.check(caller, command, request);
+  if (!verdict.status.ok()) return verdict;
+  if (may_be_ineffective(command))
+    return {check_auth_change(parts_.auth.permissions(), caller, command, request), true};
+  if (command != api::Command::compaction) return verdict;
+  const Revision revision(api::parse_as<etcdserverpb::CompactionRequest>(request).revision());
+  verdict.needs_current_state |= revision > parts_.member.store()->current_revision();
+  verdict.status = parts_.mixed_cluster.check_compaction(revision);
+  return verdict;
 }
 
 std::unique_ptr<apply::Result> Admission::result_without_proposal(api::Command command, absl::Status status) const {

@@ -26,7 +26,7 @@ class AuthPrecheck {
   bool allows_put(const auth::Caller& caller, std::string_view key) const {
     return !is_unauthenticated(caller) && (!checks_permissions(key.size()) || auth_.may_put(caller, key).ok());
   }
-  const auth::Permissions& permissions() const { return auth_; }
+  const auth::AuthStore& permissions() const { return auth_; }
 
   // Turns the check of key permissions on or off for small requests. Large ones are always checked.
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }

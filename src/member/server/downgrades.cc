@@ -66,17 +66,15 @@ void Downgrades::enable(const consensus::CallContext& context, const std::string
   });
 }
 
-// MNT-11: errors after the permission check are only logged, and the call succeeds.
+// MNT-11: without a downgrade, the call succeeds.
 void Downgrades::cancel(const consensus::CallContext& context, Done done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
   auto finish = [this, done = std::move(done)](const absl::Status& status) mutable {
-    if (!status.ok()) parts_.log.warn("failed to cancel downgrade", {{"error", message(status)}});
-    done(cluster_version());
+    status.ok() ? done(cluster_version()) : done(status);
   };
   parts_.reader.wait_read(context, [this, context, finish = std::move(finish)](absl::Status read) mutable {
-    if (!read.ok()) return finish(read);
-    if (!parts_.member.cluster()->downgrade().enabled) return finish(error(EtcdError::no_inflight_downgrade));
+    if (!read.ok() || !parts_.member.cluster()->downgrade().enabled) return finish(read);
     parts_.proposer.propose(
         context, api::Command::downgrade_info_set, downgrade_request(false, ""),
         [finish = std::move(finish)](std::unique_ptr<apply::Result> result) mutable { finish(result->status); });

@@ -35,54 +35,58 @@ absl::Status LeaseRequests::check_keys_readable(const auth::Caller& who, LeaseId
   return api::check_lease_keys(parts_.permissions, parts_.lessor.key_finder(), who, id, auth::Access::read);
 }
 
+// The keys are the leader's, and may be newer than this member's permissions.
+LeaseRequests::InfoDone LeaseRequests::checking_keys(const consensus::CallContext& context, InfoDone done) const {
+  return [this, context, done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
+    if (!info.ok()) return done(std::move(info));
+    consensus::ReadDone check = [this, caller = context.caller, info = *std::move(info),
+                                 done = std::move(done)](absl::Status status) mutable {
+      const auto first_key = [&keys = info.keys](LeaseId, std::string_view from) {
+        if (from.empty() && !std::ranges::is_sorted(keys)) std::ranges::sort(keys);  // etcd's aren't
+        const auto found = std::ranges::lower_bound(keys, from);
+        return found == keys.end() ? std::nullopt : std::optional(*found);
+      };
+      if (status.ok()) status = api::check_lease_keys(parts_.permissions, first_key, caller, {}, auth::Access::read);
+      status.ok() ? done(std::move(info)) : done(std::move(status));
+    };
+    parts_.reader.can_read_now() ? check(absl::OkStatus()) : parts_.reader.wait_read(context, std::move(check));
+  };
+}
+
+consensus::CallContext LeaseRequests::with_timeout(consensus::CallContext context) const {
+  context.deadline = std::min(context.reply_on->now() + options_.request_timeout, context.deadline);
+  return context;
+}
+
 // --- keep-alive ---
 
 std::optional<absl::StatusOr<int64_t>> LeaseRequests::renew_at_once(const consensus::CallContext& context, LeaseId id) {
   const env::Instant now = context.reply_on->now();
-  if (!options_.fast_keep_alive || !parts_.leadership.is_leader() || !parts_.leadership.ticks_on_time(now))
-    return std::nullopt;
+  if (!options_.fast_keep_alive || !parts_.leadership.is_confirmed(now)) return std::nullopt;
   if (!parts_.permissions.require_admin(context.caller).ok()) return std::nullopt;
   const auto renewal = parts_.lessor.renew(id, now);
-  // A missing lease may be granted in the log, but not applied yet.
   if (renewal.outcome != Outcome::renewed) return std::nullopt;
   return renewal.ttl;
 }
 
 void LeaseRequests::renew(const consensus::CallContext& context, LeaseId id, RenewDone done) {
-  auto renewal = std::make_unique<Renewal>(Renewal{context, id, std::move(done)});
-  if (!parts_.leadership.is_leader()) return forward(std::move(renewal));
-  parts_.leadership.ensure(
-      *context.reply_on,
-      [this, renewal = std::move(renewal)](bool leads) mutable {
-        if (!leads) return renewal->done(error(EtcdError::not_primary_lessor));
-        renew_as_leader(std::move(renewal));
-      },
-      *context.client);
+  renew_as_leader(std::make_unique<Renewal>(Renewal{with_timeout(context), id, std::move(done)}));
 }
 
 void LeaseRequests::renew_for_peer(env::Executor& reply_on, LeaseId id, RenewDone done) {
-  auto renewal = std::make_unique<Renewal>(Renewal{{.reply_on = &reply_on}, id, std::move(done)});
-  renewal->on_behalf = Renewal::For::peer;
-  parts_.applied.wait(reply_on, [this, renewal = std::move(renewal)](absl::Status status) mutable {
-    if (!status.ok()) return renewal->done(std::move(status));
-    env::Executor& reply_on = *renewal->context.reply_on;
-    parts_.leadership.ensure(reply_on, [this, renewal = std::move(renewal)](bool leads) mutable {
-      if (leads && parts_.leadership.is_leader()) return renew_here(std::move(renewal));
-      not_primary(std::move(renewal));
-    });
-  });
+  renew_as_leader(std::make_unique<Renewal>(
+      Renewal{with_timeout({.reply_on = &reply_on}), id, std::move(done), Renewal::For::peer}));
 }
 
-// A missing lease may be granted in the log, but not applied yet, so this waits for the log. Without the
-// FastLeaseKeepAlive feature gate, it always waits.
 void LeaseRequests::renew_as_leader(RenewalRef renewal) {
-  const LeaseId id = renewal->id;
-  if (options_.fast_keep_alive && parts_.lessor.with([id](const lease::Lessor& lessor) { return lessor.contains(id); }))
-    return renew_here(std::move(renewal));
-  env::Executor& reply_on = *renewal->context.reply_on;
-  parts_.applied.wait(reply_on, [this, renewal = std::move(renewal)](absl::Status status) mutable {
-    if (!status.ok()) return renewal->done(std::move(status));
-    renew_here(std::move(renewal));
+  if (!parts_.leadership.is_leader()) return not_primary(std::move(renewal));
+  renewal->is_linearizable |= !options_.fast_keep_alive;
+  const auto wait = renewal->is_linearizable ? &consensus::Leadership::catch_up : &consensus::Leadership::confirm;
+  const consensus::CallContext context = renewal->context;
+  (parts_.leadership.*wait)(context, [this, renewal = std::move(renewal)](absl::Status status) mutable {
+    if (status.ok()) return renew_here(std::move(renewal));
+    if (is(status, EtcdError::leader_changed)) return not_primary(std::move(renewal));
+    renewal->done(std::move(status));
   });
 }
 
@@ -95,6 +99,8 @@ void LeaseRequests::renew_here(RenewalRef renewal) {
     case Outcome::renewed:
       return renewal->done(outcome.ttl);
     case Outcome::not_found:
+      // The grant may be committed without this member having applied it, or even under another leader.
+      if (!std::exchange(renewal->is_linearizable, true)) return renew_as_leader(std::move(renewal));
       return renewal->done(error(EtcdError::lease_not_found));
     case Outcome::not_primary:
       return not_primary(std::move(renewal));
@@ -120,23 +126,15 @@ void LeaseRequests::renew_expired(RenewalRef renewal) {
 }
 
 void LeaseRequests::reset_checkpoint(RenewalRef renewal) {
-  env::Executor& reply_on = *renewal->context.reply_on;
-  parts_.leadership.ensure(reply_on, [this, renewal = std::move(renewal)](bool leads) mutable {
-    if (!leads) return not_primary(std::move(renewal));
-    std::string checkpoint,
-        request;  // LeaseCheckpointRequest{checkpoints = 1: {ID = 1, remaining_TTL = 2: 0}}
-    wire::Writer(checkpoint).put_int64(1, renewal->id.value);
-    wire::Writer(request).put_bytes(1, checkpoint);
-    env::Executor& reply_on = *renewal->context.reply_on;
-    parts_.proposer.propose({.reply_on = &reply_on}, api::Command::lease_checkpoint, request,
-                            [this, renewal = std::move(renewal)](std::unique_ptr<apply::Result>) mutable {
-                              const auto outcome =
-                                  parts_.lessor.renew_after_checkpoint(renewal->id, renewal->context.reply_on->now());
-                              if (outcome.outcome == Outcome::renewed) return renewal->done(outcome.ttl);
-                              if (outcome.outcome == Outcome::not_primary) return not_primary(std::move(renewal));
-                              renewal->done(error(EtcdError::lease_not_found));
-                            });
-  });
+  std::string checkpoint, request;  // LeaseCheckpointRequest{checkpoints = 1: {ID = 1, remaining_TTL = 2: 0}}
+  wire::Writer(checkpoint).put_int64(1, renewal->id.value);
+  wire::Writer(request).put_bytes(1, checkpoint);
+  const consensus::CallContext context{.reply_on = renewal->context.reply_on, .deadline = renewal->context.deadline};
+  parts_.proposer.propose(context, api::Command::lease_checkpoint, request,
+                          [this, renewal = std::move(renewal)](std::unique_ptr<apply::Result> result) mutable {
+                            if (!result->status.ok()) return renewal->done(std::move(result->status));
+                            renew_as_leader(std::move(renewal));
+                          });
 }
 
 // Forwards a client's renewal to the current leader. A renewal for another member fails, because that member finds the
@@ -148,10 +146,8 @@ void LeaseRequests::not_primary(RenewalRef renewal) {
 
 // LEA-10.
 void LeaseRequests::forward(RenewalRef renewal) {
-  consensus::CallContext& context = renewal->context;
-  env::Executor& executor = *context.reply_on;
-  context.deadline = std::min(executor.now() + options_.request_timeout, context.deadline);
-  const env::Instant deadline = context.deadline;
+  env::Executor& executor = *renewal->context.reply_on;
+  const env::Instant deadline = renewal->context.deadline;
   RenewDone done = std::move(renewal->done);
   const std::shared_ptr<const Renewal> request = std::move(renewal);  // shared by the functions below
   LeaderCall<int64_t>{
@@ -169,7 +165,9 @@ void LeaseRequests::forward(RenewalRef renewal) {
       .serve_here =
           [this, request](RenewDone& done) {
             // The lessor of a new leader may still have to apply some entries.
-            if (!parts_.lessor.with([](const lease::Lessor& lessor) { return lessor.is_primary(); })) return false;
+            if (!parts_.leadership.is_established() ||
+                !parts_.lessor.with([](const lease::Lessor& lessor) { return lessor.is_primary(); }))
+              return false;
             renew_as_leader(std::make_unique<Renewal>(Renewal{request->context, request->id, std::move(done)}));
             return true;
           },
@@ -218,7 +216,7 @@ void LeaseRequests::retry_for_memory(Lookup lookup) {
   if (limits::StopToken stop(lookup.client); stop.step()) return lookup.done(stop.status());
   env::Executor& executor = *lookup.context.reply_on;
   const env::Instant now = executor.now();
-  lookup.context.deadline = std::min(now + options_.request_timeout, lookup.context.deadline);
+  lookup.context = with_timeout(lookup.context);
   if (now >= lookup.context.deadline || keys_bytes(lookup.id) > parts_.memory->reservable_bytes())
     return lookup.done(error(EtcdError::too_many_requests));
   executor.post_after(env::jittered(std::chrono::milliseconds(50), now), [this, lookup = std::move(lookup)]() mutable {
@@ -231,30 +229,23 @@ void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId 
   if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
     return done(std::move(status));
   if (keys == LeaseKeys::included) {
-    const uint64_t revision = parts_.permissions.revision();
     if (absl::Status status = check_keys_readable(context.caller, id); !status.ok()) return done(std::move(status));
     if (!reserve_memory(id, keys, done)) return retry_for_memory({context, id, keys, client, std::move(done)});
-    done = [this, revision, done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
-      if (info.ok())
-        if (absl::Status status = parts_.permissions.check_revision(revision); !status.ok())
-          return done(std::move(status));
-      done(std::move(info));
-    };
+    done = checking_keys(with_timeout(context), std::move(done));
   }
-  auto lookup = std::make_unique<Lookup>(Lookup{context, id, keys, client, std::move(done)});
+  auto lookup = std::make_unique<Lookup>(Lookup{with_timeout(context), id, keys, client, std::move(done)});
   if (parts_.leadership.is_leader()) return look_up_here(std::move(lookup));
   forward(std::move(lookup));
 }
 
 void LeaseRequests::look_up_here(LookupRef lookup) {
-  env::Executor& reply_on = *lookup->context.reply_on;
-  parts_.applied.wait(reply_on, [this, lookup = std::move(lookup)](absl::Status status) mutable {
+  const consensus::CallContext context = lookup->context;
+  parts_.leadership.catch_up(context, [this, lookup = std::move(lookup)](absl::Status status) mutable {
     if (!status.ok()) return lookup->done(std::move(status));
     env::Executor& executor = *lookup->context.reply_on;
     if (lookup->keys == LeaseKeys::left_out || parts_.readers == nullptr)
       return lookup->done(info(executor.now(), lookup->id, lookup->keys));
-    const env::Instant deadline = std::min(executor.now() + options_.request_timeout, lookup->context.deadline);
-    const auto read = [this, &executor, deadline, id = lookup->id,
+    const auto read = [this, &executor, deadline = lookup->context.deadline, id = lookup->id,
                        &client = lookup->client]() -> absl::StatusOr<LeaseInfo> {
       if (limits::StopToken stop(client); stop.step()) return stop.status();
       return executor.now() < deadline ? info(executor.now(), id, LeaseKeys::included) : error(EtcdError::timeout);
@@ -269,14 +260,13 @@ void LeaseRequests::time_to_live_for_peer(env::Executor& reply_on, LeaseId id, L
     if (is(info.status(), EtcdError::leader_changed)) return done(error(EtcdError::not_primary_lessor));
     done(std::move(info));
   };
-  look_up_here(
-      std::make_unique<Lookup>(Lookup{{.reply_on = &reply_on}, id, keys, limits::kOwnRequest, std::move(response)}));
+  look_up_here(std::make_unique<Lookup>(
+      Lookup{with_timeout({.reply_on = &reply_on}), id, keys, limits::kOwnRequest, std::move(response)}));
 }
 
 void LeaseRequests::forward(LookupRef lookup) {
-  const consensus::CallContext& context = lookup->context;
-  env::Executor& executor = *context.reply_on;
-  const env::Instant deadline = std::min(executor.now() + options_.request_timeout, context.deadline);
+  env::Executor& executor = *lookup->context.reply_on;
+  const env::Instant deadline = lookup->context.deadline;
   InfoDone done = std::move(lookup->done);
   const std::shared_ptr<const Lookup> request = std::move(lookup);  // shared by the functions below
   LeaderCall<LeaseInfo>{

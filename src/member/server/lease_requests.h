@@ -20,9 +20,8 @@
 #include "base/errors.h"
 #include "base/task.h"
 #include "base/types.h"
+#include "consensus/leadership.h"
 #include "consensus/member_info.h"
-#include "consensus/published_raft_state.h"
-#include "consensus/read_index.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
 #include "limits/memory_budget.h"
@@ -84,7 +83,7 @@ class LeaseRequests {
     apply::GuardedLessor& lessor;
     const consensus::MemberInfo& member;
     const consensus::Leadership& leadership;
-    consensus::AppliedWaits& applied;
+    consensus::LinearizableReader& reader;
     consensus::Proposer& proposer;
     const auth::Permissions& permissions;
     LeaderLessor& leader;
@@ -94,8 +93,7 @@ class LeaseRequests {
   };
   LeaseRequests(Parts parts, Options options) : parts_(parts), options_(options) {}
 
-  // Renews a lease and returns its granted TTL in seconds. Errors: lease_not_found, no_leader, timeout,
-  // timeout_wait_applied_index, not_primary_lessor, stopped, and those of auth::Permissions.
+  // Renews a lease and returns its granted TTL in seconds. Errors: lease_not_found, no_leader, timeout, stopped, and those of auth::Permissions.
   using RenewDone = UniqueFunction<void(absl::StatusOr<int64_t>)>;
   void renew(const consensus::CallContext& context, LeaseId id, RenewDone done);
   // Fast path of renew(), because keep-alives are the most frequent requests. Returns nothing if the renewal can't
@@ -103,7 +101,7 @@ class LeaseRequests {
   std::optional<absl::StatusOr<int64_t>> renew_at_once(const consensus::CallContext& context, LeaseId id);
 
   // Returns a lease's remaining time, and its keys if requested. Errors: lease_not_found, leader_changed, no_leader,
-  // timeout, timeout_wait_applied_index, stopped, too_many_requests if Parts::memory has no room for the keys within
+  // timeout, stopped, too_many_requests if Parts::memory has no room for the keys within
   // Options::request_timeout, and those of auth::Permissions.
   using InfoDone = UniqueFunction<void(absl::StatusOr<LeaseInfo>)>;
   void time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys, const limits::Requester& client,
@@ -113,7 +111,7 @@ class LeaseRequests {
   absl::StatusOr<std::vector<LeaseId>> list(const consensus::CallContext& context) const;
 
   // Serve requests that other members forwarded. Permissions aren't checked here. Errors: lease_not_found,
-  // timeout_wait_applied_index, not_primary_lessor, stopped.
+  // timeout, not_primary_lessor, stopped.
   void renew_for_peer(env::Executor& reply_on, LeaseId id, RenewDone done);
   void time_to_live_for_peer(env::Executor& reply_on, LeaseId id, LeaseKeys keys, InfoDone done);
 
@@ -124,6 +122,7 @@ class LeaseRequests {
     LeaseId id;
     RenewDone done;
     enum class For : uint8_t { client, peer } on_behalf = For::client;
+    bool is_linearizable = false;  // the leader must have applied all that was committed before the request
   };
   using RenewalRef = std::unique_ptr<Renewal>;
   struct Lookup {
@@ -151,6 +150,8 @@ class LeaseRequests {
 
   absl::Status check_renew(const auth::Caller& who, LeaseId id) const;
   absl::Status check_keys_readable(const auth::Caller& who, LeaseId id) const;
+  InfoDone checking_keys(const consensus::CallContext& context, InfoDone done) const;
+  consensus::CallContext with_timeout(consensus::CallContext context) const;
 
   const Parts parts_;
   const Options options_;

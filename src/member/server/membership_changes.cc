@@ -224,7 +224,8 @@ absl::Status MembershipChanges::may_promote(MemberId id) const {
 void MembershipChanges::promote_here(const consensus::CallContext& context, MemberId id, MembersDone done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
-  parts_.applied.wait(*context.reply_on, [this, context, id, done = std::move(done)](absl::Status applied) mutable {
+  if (parts_.member.leader() != parts_.member.member_id()) return done(error(EtcdError::not_leader));
+  parts_.reader.wait_read(context, [this, context, id, done = std::move(done)](absl::Status applied) mutable {
     if (!applied.ok()) return done(std::move(applied));
     parts_.raft.query_match_index(
         id, *context.reply_on,

@@ -18,7 +18,6 @@
 #include "cluster/remote_cluster.h"
 #include "consensus/member_info.h"
 #include "consensus/peers.h"
-#include "consensus/read_index.h"
 #include "consensus/request_path.h"
 #include "env/clock.h"
 #include "env/metrics.h"
@@ -36,7 +35,6 @@ class MembershipChanges {
     const consensus::MemberInfo& member;
     const auth::Permissions& permissions;
     consensus::RaftControl& raft;
-    consensus::AppliedWaits& applied;
     const consensus::Peers& peers;
     // Forwards promotions to the leader. Null in a single-member cluster.
     cluster::RemoteCluster* remote;

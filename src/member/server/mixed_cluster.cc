@@ -97,13 +97,8 @@ absl::Status MixedClusterCheck::check_permission(const auth::Caller& caller, Com
   return changes_auth(command) ? parts_.auth.require_admin(caller) : absl::OkStatus();
 }
 
-// VD-42, VD-44, VD-49.
+// VD-42, VD-49.
 absl::Status MixedClusterCheck::check_fields(Command command, std::string_view request) const {
-  if (command == Command::alarm && may_lack(Rule::all_alarms_hold)) {
-    const auto alarm = parse_as<pb::AlarmRequest>(request);
-    if (alarm.action() == pb::AlarmRequest::ACTIVATE && !pb::AlarmType_IsValid(alarm.alarm()))
-      return refusal("an alarm of an unknown type");
-  }
   if (command == Command::lease_grant && lacks(Rule::all_lease_ids_are_loaded)) {
     const int64_t id = parse_as<pb::LeaseGrantRequest>(request).id();
     if (id < 0 || id == INT64_MAX) return refusal("a lease with this ID");
@@ -124,6 +119,17 @@ absl::Status MixedClusterCheck::check_fields(Command command, std::string_view r
     if (user != nullptr && !user->user().has_options) return refusal("a new password for a user without options");
   }
   return absl::OkStatus();
+}
+
+absl::Status MixedClusterCheck::check_compaction(Revision revision) const {
+  const auto store = parts_.member.store();
+  if (revision <= store->compacted_revision() || !parts_.releases.may_have_etcd(*parts_.member.cluster()) ||
+      !store->recreates_key_at(revision))
+    return absl::OkStatus();
+  return failed_precondition(
+      fmt::format("etcdserver: revision {} deletes a key and puts it again, and etcd members would "
+                  "lose that key; compact at another revision",
+                  revision.value));
 }
 
 absl::Status MixedClusterCheck::refusal(std::string_view what) const {

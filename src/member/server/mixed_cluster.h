@@ -34,6 +34,8 @@ class MixedClusterCheck {
   // False if no member can behave like an older etcd release than the one that Holdfast implements (api::kOwnRelease).
   // The caller can then skip check().
   bool is_needed() const { return parts_.releases.oldest_possible() != api::kOwnRelease; }
+  // Refuses a compaction that would make an etcd member of any release lose a value, and crash (KV-30).
+  absl::Status check_compaction(Revision revision) const;
 
  private:
   Verdict check_txn(const auth::Caller& caller, std::string_view request) const;

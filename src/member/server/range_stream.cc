@@ -3,9 +3,7 @@
 #include <algorithm>
 #include <limits>
 
-#include "apply/range.h"
 #include "apply/range_pieces.h"
-#include "apply/serialize.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -78,7 +76,6 @@ RangeStream::RangeStream(const consensus::MemberInfo& member, const auth::Permis
       options_(options),
       range_end_(request.range_end),
       next_key_(request.key),
-      sort_target_(request.sort_target),
       keys_only_(request.keys_only),
       count_only_(request.count_only),
       total_limit_(request.limit != 0 ? request.limit : std::numeric_limits<int64_t>::max()),
@@ -100,7 +97,14 @@ absl::StatusOr<std::string> RangeStream::count_only() {
 }
 
 absl::StatusOr<std::string> RangeStream::next() {
-  if (count_only_) return count_only();
+  const std::string from = next_key_;
+  absl::StatusOr<std::string> message = count_only_ ? count_only() : next_chunk();
+  // After the read, so that it can't have seen a write that follows a revocation (RS-08).
+  RETURN_IF_ERROR(permissions_.may_range(caller_, from, range_end_));
+  return message;
+}
+
+absl::StatusOr<std::string> RangeStream::next_chunk() {
   const auto store = member_.store();
   mvcc::ReadTxn txn = store->read();
   const size_t bytes_max = txn.thresholds().stream_chunk_bytes;
@@ -117,12 +121,7 @@ absl::StatusOr<std::string> RangeStream::next() {
   if (!read.ok()) return read.status();
   if (header_revision_ == 0) {
     header_revision_ = read->revision.value;
-    if (revision_ == 0) revision_ = header_revision_;
-  }
-  if (sort_target_ != 0) {
-    auto sorted = sorted_pairs(txn, read->more ? read->next_key : range_end_);
-    if (!sorted.ok()) return sorted.status();
-    pairs = *std::move(sorted);
+    if (revision_ <= 0) revision_ = header_revision_;
   }
   sent_ += read->pairs;
   if (read->more) next_key_ = read->next_key;
@@ -151,19 +150,6 @@ absl::StatusOr<std::string> RangeStream::next() {
   return wrap(pairs);
 }
 
-// Returns the pairs from next_key_ to `end`, sorted by the sort target.
-absl::StatusOr<std::string> RangeStream::sorted_pairs(mvcc::TxnRead& txn, std::string_view end) {
-  etcdserverpb::RangeResponse response;
-  absl::Status status = apply::execute_range(
-      txn,
-      {.key = next_key_, .range_end = end, .revision = revision_, .sort_target = sort_target_, .keys_only = keys_only_},
-      &stop_, response);
-  if (!status.ok()) return status;
-  response.clear_header();
-  response.clear_count();
-  return apply::serialize(response);
-}
-
 // RS-03: doubles or halves the limit to get near the target size. It is at least 1, because 0 would mean no limit.
 void RangeStream::choose_next_limit(int64_t chunk_bytes) {
   if (chunk_bytes < options_.target_chunk_bytes / 2)
@@ -172,7 +158,5 @@ void RangeStream::choose_next_limit(int64_t chunk_bytes) {
     chunk_limit_ /= 2;
   chunk_limit_ = std::max<int64_t>(chunk_limit_, 1);
 }
-
-absl::Status RangeStream::final_status() const { return permissions_.check_revision(caller_); }
 
 }  // namespace holdfast::server

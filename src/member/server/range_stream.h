@@ -46,8 +46,7 @@ void append_more_and_count(std::string& out, bool more, int64_t count);
 
 // Produces the messages of one RangeStream call, one for each call of next() (RS-01..08; etcd rangeStream). No
 // transaction stays open between two chunks. Later chunks read at the revision of the first, and fail if it has been
-// compacted. Chunks are in key order; within a chunk, pairs are sorted by the sort target, as in etcd. (etcd then
-// continues after the last pair of the sorted chunk, not after its greatest key, and so loses or repeats pairs.)
+// compacted, or if the permissions have changed.
 //
 // Use it on one executor.
 class RangeStream {
@@ -64,12 +63,10 @@ class RangeStream {
   absl::StatusOr<std::string> next();
   // True if next() has returned the last message.
   bool is_done() const { return done_; }
-  // The status to send after the last message: OK, or auth_old_revision (RS-08).
-  absl::Status final_status() const;
 
  private:
   absl::StatusOr<std::string> count_only();
-  absl::StatusOr<std::string> sorted_pairs(mvcc::TxnRead& txn, std::string_view end);
+  absl::StatusOr<std::string> next_chunk();
   void choose_next_limit(int64_t chunk_bytes);
 
   const consensus::MemberInfo& member_;
@@ -80,7 +77,6 @@ class RangeStream {
 
   std::string range_end_;
   std::string next_key_;
-  int sort_target_;  // 0: the key
   bool keys_only_;
   bool count_only_;
   int64_t total_limit_;  // INT64_MAX if the request has 0; negative: no limit

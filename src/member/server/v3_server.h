@@ -28,9 +28,9 @@
 #include "base/log.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
-#include "consensus/wait_table.h"
 #include "env/clock.h"
 #include "env/metrics.h"
+#include "env/process.h"
 #include "limits/client_quota.h"
 #include "mvcc/store.h"
 #include "server/authenticator.h"
@@ -64,7 +64,7 @@ class V3Server final : public api::Kv,
     consensus::MemberOperations& operations;
     const auth::Permissions& permissions;
     auth::Passwords& passwords;
-    consensus::RequestIdGenerator& ids;
+    env::RandomSource& random;
     LongReads& readers;
     LeaseRequests& leases;
     ClusterServices cluster;

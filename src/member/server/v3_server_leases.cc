@@ -52,9 +52,9 @@ void V3Server::grant(const api::CallContext& context, const pb::LeaseGrantReques
     parts_.proposer.propose(context, api::Command::lease_grant, bytes, respond(std::move(done)));
     return;
   }
-  // LEA-01. The last value of a field wins, so the id can simply be appended to the message.
+  // LEA-01. etcd takes a request id, which two members can share. The last value of a field wins, so the id can simply be appended to the message.
   uint64_t id = 0;
-  while (id == 0) id = parts_.ids.next() & ~(uint64_t{1} << 63);
+  while (id == 0) id = parts_.random.next() >> 1;
   std::string with_id(bytes);
   wire::Writer(with_id).put_uint64(2, id);
   parts_.proposer.propose(context, api::Command::lease_grant, with_id, respond(std::move(done)));
@@ -110,7 +110,11 @@ void V3Server::list(const api::CallContext& context, const limits::Requester& cl
     for (const LeaseId lease : *leases) response.add_leases()->set_id(lease.value);
     return apply::serialize(response);
   };
-  parts_.readers.run(client, read, *context.reply_on, std::move(done));
+  consensus::ReadDone run = [this, read, &client, &reply_on = *context.reply_on,
+                             done = std::move(done)](absl::Status status) mutable {
+    status.ok() ? parts_.readers.run(client, read, reply_on, std::move(done)) : done(std::move(status));
+  };
+  parts_.reader.can_read_now() ? run(absl::OkStatus()) : parts_.reader.wait_read(context, std::move(run));
 }
 
 }  // namespace holdfast::server

@@ -91,6 +91,11 @@ void V3Server::alarm(const api::CallContext& context, const pb::AlarmRequest& re
                             ? authorize("/etcdserverpb.Maintenance/Alarm (list)", context)
                             : authorize("/etcdserverpb.Maintenance/Alarm", context);
   if (!status.ok()) return done(std::move(status));
+  // etcd members crash when they find an unknown number in their WAL. One of them may have raised such an alarm, though.
+  const apply::Alarm named{MemberId(request.memberid()), static_cast<apply::AlarmType>(request.alarm())};
+  if (!pb::AlarmRequest::AlarmAction_IsValid(request.action()) ||
+      (!pb::AlarmType_IsValid(request.alarm()) && !std::ranges::contains(parts_.member.alarms(), named)))
+    return done(invalid_argument("etcdserver: unknown alarm action or type"));
   if (request.action() == pb::AlarmRequest::GET && !parts_.permissions.require_user(context.caller).ok())
     return list_alarms_locally(context, request, std::move(done));
   // A client can name any member and type.

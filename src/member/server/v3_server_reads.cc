@@ -31,8 +31,7 @@ constexpr size_t kUsualResponseBytes = 512;
 
 // True if the store's own order and content are what the request wants, without sorting or filtering.
 bool in_key_order(const api::RangeView& request) {
-  return request.sort_target == pb::RangeRequest::KEY && request.sort_order != pb::RangeRequest::DESCEND &&
-         !request.has_revision_filters();
+  return request.has_default_order() && !request.has_revision_filters();
 }
 
 // Completes a response of which `begun` has the header and the pairs that `read` describes.
@@ -64,7 +63,6 @@ class ChunkStream final : public api::ResponseStream {
     readers_.run(client_, [this] { return chunks_->next(); }, executor_, std::move(done));
   }
   bool is_done() const override { return chunks_->is_done(); }
-  absl::Status final_status() const override { return chunks_->final_status(); }
 
  private:
   const std::unique_ptr<RangeStream> chunks_;

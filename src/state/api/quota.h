@@ -1,6 +1,6 @@
 // The size limit of the backend, and the estimated cost of writes (etcd storage/quota.go; PUT-15, TXN-16). A write is
 // checked twice. Before it is proposed, it is rejected if it would exceed the quota, and the NOSPACE alarm is raised
-// (GEN-15). When it is applied, it is executed anyway, but the client gets the error no_space (PUT-14).
+// (GEN-15). When it is applied, it succeeds anyway, and the member raises the alarm (PUT-14).
 #pragma once
 
 #include <cstdint>

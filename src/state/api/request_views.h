@@ -47,8 +47,8 @@ struct RangeView {
   bool has_revision_filters() const {
     return min_mod_revision != 0 || max_mod_revision != 0 || min_create_revision != 0 || max_create_revision != 0;
   }
-  // True if the request specifies no sort order, or ascending order by key (KV-11).
-  bool has_default_order() const { return sort_order == 0 || (sort_target == 0 && sort_order == 1); }
+  // True if the request wants ascending order by key. Any other target is sorted, with or without an order (KV-11).
+  bool has_default_order() const { return sort_target == 0 && sort_order != 2; }
 };
 
 // parse_put() and parse_range() return nullopt if the bytes aren't a valid message. They accept what Go's protobuf

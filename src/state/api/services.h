@@ -51,8 +51,6 @@ class ResponseStream {
   virtual void next(Done done) = 0;
   // True if the last message has been read.
   virtual bool is_done() const = 0;
-  // The status to send after the last message (RS-08).
-  virtual absl::Status final_status() const = 0;
 };
 
 class Kv {

@@ -119,7 +119,7 @@ void apply_lease_grant(State& state, const Invocation& call, Result& result) {
   result.status = record.status();
   if (!record.ok()) return;
   state.backend->put(Bucket::lease, lease::record_key(record->id), lease::record_value(*record));
-  if (!has_capacity) result.status = error(EtcdError::no_space);
+  result.exceeds_quota = !has_capacity;
   auto response = make_response<pb::LeaseGrantResponse>(call.has_waiter, *state.store);
   if (response) {
     response->set_id(record->id.value);
@@ -189,6 +189,9 @@ class Barrier : public CompactionBarrier {
     executor.post(std::move(done));
   }
 
+  bool is_finished() const override { return is_finished_; }
+
+  void finish() { is_finished_ = true; }
   void open() {
     std::vector<Waiter> waiters;
     {
@@ -204,6 +207,7 @@ class Barrier : public CompactionBarrier {
     env::Executor* executor;
     Task done;
   };
+  std::atomic<bool> is_finished_ = false;
   Mutex mutex_;
   bool open_ ABSL_GUARDED_BY(mutex_) = false;
   std::vector<Waiter> waiters_ ABSL_GUARDED_BY(mutex_);
@@ -218,7 +222,7 @@ class BarrierOpener {
   ~BarrierOpener() {
     if (barrier_) barrier_->open();
   }
-  void operator()() {}
+  void operator()() { barrier_->finish(); }
 
  private:
   std::shared_ptr<Barrier> barrier_;  // shared with the waiting request

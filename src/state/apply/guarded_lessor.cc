@@ -17,12 +17,6 @@ lease::Lessor::Renewal GuardedLessor::renew(LeaseId id, env::Instant now) {
   return renewal;
 }
 
-lease::Lessor::Renewal GuardedLessor::renew_after_checkpoint(LeaseId id, env::Instant now) {
-  const auto renewal = with([&](lease::Lessor& lessor) { return lessor.renew_after_checkpoint(id, now); });
-  if (renewal.outcome == lease::Lessor::RenewOutcome::renewed) renewed_.increment();
-  return renewal;
-}
-
 void GuardedLessor::respond(std::vector<Waiter> waiters, RevocationOutcome fate) {
   for (Waiter& waiter : waiters) waiter.reply_on->post([done = std::move(waiter.done), fate]() mutable { done(fate); });
 }
@@ -83,7 +77,19 @@ bool GuardedLessor::revoke(LeaseId id) {
   return true;
 }
 
+void GuardedLessor::begin_restore(const std::vector<lease::LeaseRecord>& records) {
+  restored_ = std::make_unique<lease::Lessor>(with([](const lease::Lessor& lessor) { return lessor.options(); }));
+  restored_->restore(records);
+}
+
+void GuardedLessor::finish_restore() {
+  demote();
+  with([this](lease::Lessor& lessor) { lessor.swap_leases(*restored_); });
+  restored_.reset();
+}
+
 void GuardedLessor::attach(LeaseId lease, std::string_view key) {
+  if (restored_ != nullptr) return static_cast<void>(restored_->attach(lease, key));
   with([&](lease::Lessor& lessor) { lessor.attach(lease, key); });
 }
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <utility>
 #include <vector>
 
@@ -33,9 +34,8 @@ class GuardedLessor : public mvcc::LeaseAttacher {
     return use(static_cast<const lease::Lessor&>(lessor_));
   }
 
-  // Like the functions of lease::Lessor, and counted in the metrics (MET-29). Any thread.
+  // Like lease::Lessor::renew(), and counted in the metrics (MET-29). Any thread.
   lease::Lessor::Renewal renew(LeaseId id, env::Instant now);
-  lease::Lessor::Renewal renew_after_checkpoint(LeaseId id, env::Instant now);
 
   // Waits until an expired lease is revoked (LEA-08). Any thread. `done` runs once, as a task on `reply_on`: when the
   // lease is revoked or doesn't exist, or when this lessor isn't primary (any more). The callers are keep-alives, at
@@ -66,6 +66,10 @@ class GuardedLessor : public mvcc::LeaseAttacher {
   // loses leadership or stops.
   void demote();
 
+  // These replace all leases. In between, attach() adds keys to the new ones, and other threads still see the old ones.
+  void begin_restore(const std::vector<lease::LeaseRecord>& records);
+  void finish_restore();
+
   absl::StatusOr<lease::LeaseRecord> grant(LeaseId id, int64_t ttl, env::Instant now);
   bool revoke(LeaseId id);
   // contains() and lease_of() take no lock, because only this thread changes the leases.
@@ -86,7 +90,8 @@ class GuardedLessor : public mvcc::LeaseAttacher {
   env::Counter& revoked_;
   env::Counter& renewed_;
   env::Histogram& ttls_;
-  mutable Mutex mutex_;  // guards the members below; the apply owner may read lessor_ without it
+  std::unique_ptr<lease::Lessor> restored_;  // null unless a restore is in progress
+  mutable Mutex mutex_;                      // guards the members below; the apply owner may read lessor_ without it
   lease::Lessor lessor_ ABSL_GUARDED_BY(mutex_);
   std::map<LeaseId, std::vector<Waiter>> waiters_ ABSL_GUARDED_BY(mutex_);  // of expired leases
 };

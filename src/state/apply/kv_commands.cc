@@ -65,7 +65,7 @@ void apply_put(State& state, const Invocation& call, Result& result) {
   }
   state.end(txn);
   if (!result.status.ok()) response.reset();
-  if (!has_capacity) result.status = error(EtcdError::no_space);  // PUT-14
+  result.exceeds_quota = !has_capacity;
   result.response = std::move(response);
 }
 
@@ -121,7 +121,7 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
       backend::after_write(execute_txn(write, txn, path, response.get(), response_budget_for(state, result)));
   state.end(write);
   if (!result.status.ok()) response.reset();
-  if (!has_capacity) result.status = error(EtcdError::no_space);
+  result.exceeds_quota = !has_capacity;
   result.response = std::move(response);
 }
 

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
+#include "base/mutant.h"
 #include "rpc.pb.h"
 
 namespace holdfast::apply {
@@ -17,7 +18,7 @@ absl::Status check_put_target(mvcc::TxnRead& txn, const LeaseLookup& leases, con
   if (!put.ignore_value && !put.ignore_lease) return absl::OkStatus();
   bool found = false;
   auto summary =
-      txn.visit(put.key, {}, {.kind = mvcc::RangeKind::keys_only}, [&](const mvcc::KeyValueView&) { found = true; });
+      txn.visit(put.key, {}, {.kind = mvcc::RangeKind::indexed}, [&](const mvcc::KeyValueView&) { found = true; });
   if (!summary.ok()) return summary.status();
   return found ? absl::OkStatus() : error(EtcdError::key_not_found);
 }
@@ -177,7 +178,7 @@ bool hold(mvcc::TxnRead& txn, std::span<const pb::Compare* const> compares, limi
   const bool needs_record = std::any_of(compares.begin(), compares.end(), [](const pb::Compare* compare) {
     return compare->target() == pb::Compare::VALUE || compare->target() == pb::Compare::LEASE;
   });
-  mvcc::RangeOptions options{.kind = needs_record ? mvcc::RangeKind::pairs : mvcc::RangeKind::keys_only};
+  mvcc::RangeOptions options{.kind = needs_record ? mvcc::RangeKind::pairs : mvcc::RangeKind::indexed};
   const auto all_of = [&](auto holds_for) { return std::all_of(compares.begin(), compares.end(), holds_for); };
   bool found = false;
   bool all_hold = true;
@@ -318,6 +319,7 @@ bool is_txn_read_only(const pb::TxnRequest& txn) {
 }
 
 bool is_txn_serializable(const pb::TxnRequest& txn) {
+  if (txn.success().empty() && txn.failure().empty()) return mutant("server.compares_without_read_index");
   return all_operations(txn, [](const pb::RequestOp& operation) {
     return operation.has_request_range() && operation.request_range().serializable();
   });

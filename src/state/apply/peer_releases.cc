@@ -49,6 +49,8 @@ std::optional<api::Release> PeerReleases::oldest_etcd() const {
 void PeerReleases::observe(MemberId member, api::Release release, std::optional<api::Release> followed) {
   MutexLock lock(mutex_);
   seen_[member] = release;
+  holdfasts_.erase(member);
+  if (followed) holdfasts_.insert(member);
   running_etcds_.erase(member);
   if (release != api::kOwnRelease) running_etcds_.insert(member);
   // An upgraded etcd proposes by its new rules at once, and a member that is behind can't tell from which entry on.
@@ -92,6 +94,13 @@ std::optional<api::Release> PeerReleases::oldest_of(const membership::RaftCluste
 std::optional<api::Release> PeerReleases::oldest_present(const membership::RaftCluster& cluster) const {
   MutexLock lock(mutex_);
   return oldest_of(cluster);
+}
+
+bool PeerReleases::may_have_etcd(const membership::RaftCluster& cluster) const {
+  MutexLock lock(mutex_);
+  for (const auto& [id, member] : cluster.members())
+    if (id != self_ && !holdfasts_.contains(id)) return true;
+  return false;
 }
 
 void PeerReleases::raise(const membership::RaftCluster& cluster, api::Release release) {

@@ -49,6 +49,8 @@ class PeerReleases {
   // Returns the oldest release that the current members of `cluster` run. Returns nothing unless observe() has been
   // called for every other member since this process started.
   std::optional<api::Release> oldest_present(const membership::RaftCluster& cluster) const;
+  // False if all other members of `cluster` were last seen running Holdfast.
+  bool may_have_etcd(const membership::RaftCluster& cluster) const;
   // Advances oldest() to `release` after older members have left. Does nothing unless oldest_present() still returns
   // `release`. This member must have applied all entries that were committed when oldest_present() first returned it.
   void raise(const membership::RaftCluster& cluster, api::Release release);
@@ -86,6 +88,7 @@ class PeerReleases {
   std::optional<uint16_t> cluster_minor_ ABSL_GUARDED_BY(mutex_);
   std::map<MemberId, api::Release> seen_ ABSL_GUARDED_BY(mutex_);
   std::set<MemberId> running_etcds_ ABSL_GUARDED_BY(mutex_);
+  std::set<MemberId> holdfasts_ ABSL_GUARDED_BY(mutex_);
   std::string stored_release_, stored_learners_;
 };
 

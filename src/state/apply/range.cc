@@ -5,6 +5,7 @@
 
 #include "apply/range_pieces.h"
 #include "base/coverage_probe.h"
+#include "base/mutant.h"
 #include "rpc.pb.h"
 
 namespace holdfast::apply {
@@ -17,9 +18,8 @@ bool takes_last_keys(const api::RangeView& request) {
 }
 
 int64_t fetch_limit(const api::RangeView& request) {
-  if (is_sorted_afterwards(request) && !takes_last_keys(request) &&
-      (!request.has_default_order() || request.has_revision_filters()))
-    return 0;
+  const bool limits_first = request.sort_order == pb::RangeRequest::NONE && mutant("apply.limit_before_sort");
+  if (!request.has_default_order() && !takes_last_keys(request) && !limits_first) return 0;
   const int64_t limit = request.limit;
   return limit > 0 && limit < std::numeric_limits<int64_t>::max() ? limit + 1 : limit;
 }
@@ -36,15 +36,11 @@ Revision oldest_match(const api::RangeView& request) {
   return Revision(std::max(request.min_mod_revision, request.min_create_revision));
 }
 
-bool is_sorted_afterwards(const api::RangeView& request) {
-  return request.sort_target != pb::RangeRequest::KEY || request.sort_order == pb::RangeRequest::DESCEND;
-}
-
 namespace {
 
 mvcc::RangeKind fetch_kind(const api::RangeView& request) {
   if (request.count_only) return mvcc::RangeKind::count_only;
-  if (request.keys_only && request.sort_target != pb::RangeRequest::VALUE) return mvcc::RangeKind::keys_only;  // KV-07
+  if (request.keys_only && request.sort_target != pb::RangeRequest::VALUE) return mvcc::RangeKind::keys_only;
   return mvcc::RangeKind::pairs;
 }
 
@@ -139,7 +135,7 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, li
                              .stop = stop,
                              .modified_from = oldest_match(request),
                              .takes_last = takes_last_keys(request)};
-  const bool sorted = is_sorted_afterwards(request);
+  const bool sorted = !request.has_default_order();
   const bool filtered = request.has_revision_filters();
   const auto passes = [&](const mvcc::KeyValueView& pair) { return passes_filters(request, pair); };
   const absl::FunctionRef<bool(const mvcc::KeyValueView&)> filter = passes;

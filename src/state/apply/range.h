@@ -57,8 +57,6 @@ bool takes_last_keys(const api::RangeView& request);
 bool passes_filters(const api::RangeView& request, const mvcc::KeyValueView& pair);
 // No pair that was last modified before this revision passes the filters.
 Revision oldest_match(const api::RangeView& request);
-// True if the request wants an order other than ascending by key, so that the pairs must be sorted after reading.
-bool is_sorted_afterwards(const api::RangeView& request);
 
 void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to);
 

@@ -181,7 +181,7 @@ class RangePieces final : public mvcc::PinnedPieces {
         at_(request.revision > 0 ? Revision(request.revision) : txn.result_revision()),
         pin_(txn.pin(std::min(at_, txn.revision()))),
         // Later changes of an open transaction get the same revision, so a second scan would see them.
-        listed_(is_sorted_afterwards(request) || at_ > txn.revision()),
+        listed_(!request.has_default_order() || at_ > txn.revision()),
         from_(request.key),
         end_(request.range_end) {
     request_.bytes = request_.key = request_.range_end = {};
@@ -215,10 +215,11 @@ class RangePieces final : public mvcc::PinnedPieces {
   // Returns a pair as it appears in the response (KV-07).
   KeyValueView pair_for_response(Pin::Reader& reader, RevisionPair record) const {
     KeyValueView pair = reader.get(record);
-    if (!request_.keys_only) return pair;
-    pair.value = pair.encoded = {};
-    if (request_.sort_target != pb::RangeRequest::VALUE) pair.lease = LeaseId(0);
+    if (request_.keys_only) pair.value = pair.encoded = {};
     return pair;
+  }
+  KeyValueView pair_for_response(Pin::Reader& reader, const KeyValueView& indexed, RevisionPair record) const {
+    return request_.keys_only && indexed.lease != mvcc::kSomeLease ? indexed : pair_for_response(reader, record);
   }
 
   api::RangeView request_;  // without its strings
@@ -240,7 +241,7 @@ class RangePieces final : public mvcc::PinnedPieces {
 };
 
 absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selected) {
-  const bool sorted = is_sorted_afterwards(request_);
+  const bool sorted = !request_.has_default_order();
   const bool by_value = request_.sort_target == pb::RangeRequest::VALUE;
   const auto or_all = [](int64_t limit) { return limit > 0 ? limit : std::numeric_limits<int64_t>::max(); };
   const int64_t taken_max = or_all(sorted ? fetch_limit(request_) : request_.limit);
@@ -264,7 +265,7 @@ absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selecte
       sorter.add(pair, record);
       return step(1 + pair.value.size() / mvcc::kBytesPerStep);
     }
-    left_ += pair_field_size(request_.keys_only ? indexed : reader.get(record));
+    left_ += pair_field_size(pair_for_response(reader, indexed, record));
     if (listed_) append_record(list_, record);
     if (!listed_) ++unlisted_;
     return step(1);
@@ -298,7 +299,7 @@ absl::Status RangePieces::produce(std::string& out) {
     more = unlisted_ > 0 && scan_keys(reader, from_, [&](const KeyValueView& indexed, RevisionPair record) {
              if (out.size() >= full) return false;
              if (!passes_filters(request_, indexed)) return true;
-             append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
+             append_pair(out, field_, pair_for_response(reader, indexed, record));
              unlisted_ -= 1;
              return true;
            });

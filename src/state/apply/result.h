@@ -21,6 +21,8 @@ class CompactionBarrier {
  public:
   virtual ~CompactionBarrier() = default;
   virtual void on_done(env::Executor& executor, Task done) = 0;
+  // False if the store was closed first.
+  virtual bool is_finished() const = 0;
 };
 
 // Key-value pairs that belong in a response, but were left in the store because they are large. serialize_response()
@@ -42,6 +44,8 @@ struct Result {
   // The revision, if `response` is null because it would contain nothing else. This is so for most puts.
   Revision revision{};
   std::shared_ptr<CompactionBarrier> compaction;  // shared by the store and the waiting request; may be null
+  // The command was executed, but this member must now raise the NOSPACE alarm (PUT-14).
+  bool exceeds_quota = false;
   // The pairs that belong in `response`, but weren't copied into it.
   DeferredPairsList left_out;
 

@@ -81,7 +81,8 @@ void StateMachine::close_replaced_stores() {
       replaced_.empty() ? 0 : owner.post_after(std::chrono::seconds(1), [this] { close_replaced_stores(); });
 }
 
-// Loads the leases first, because the store attaches keys to them (BKT-16).
+// Loads the leases first, because the store attaches keys to them (BKT-16). Permission checks must see neither a lease
+// without its keys nor new keys under old permissions, so the leases are published last.
 absl::Status StateMachine::load(backend::Backend& backend) {
   RETURN_IF_ERROR([&] {
     backend::ReadView view = backend.view();
@@ -103,6 +104,7 @@ absl::Status StateMachine::load(backend::Backend& backend) {
     state_.releases.set_cluster_version(state_.cluster.version());
   }
   RETURN_IF_ERROR(load_auth(backend));
+  state_.leases.finish_restore();
   state_.conf_state_changed = false;
   backend.set_commit_hook([this](backend::Backend& b) { save_progress(b); });
   state_.publish_cluster();
@@ -119,7 +121,7 @@ absl::Status StateMachine::load_leases(backend::ReadView& view) {
     return understood;
   });
   if (!understood) return make_status(absl::StatusCode::kDataLoss, "a lease record is corrupt");
-  state_.leases.with([&](lease::Lessor& lessor) { lessor.restore(records); });
+  state_.leases.begin_restore(records);
   return absl::OkStatus();
 }
 
@@ -231,7 +233,7 @@ std::unique_ptr<Result> StateMachine::apply(const api::ParsedRequest& request, c
   report(request, state_.environment.owner.now() - began, result);
   if (!options.should_apply) return nullptr;
   if (api::Auditor* auditor = state_.environment.auditor) audit(*auditor, request, options.has_waiter, result.status);
-  if (!options.has_waiter && !is(result.status, EtcdError::no_space)) return nullptr;
+  if (!options.has_waiter && !result.exceeds_quota) return nullptr;
   return std::make_unique<Result>(std::move(result));
 }
 

@@ -73,7 +73,7 @@ class StateMachine {
     bool has_waiter = false;
   };
   // Applies a command and returns the result for the proposer. Returns null if the entry was applied before, or if
-  // nobody waits. But no_space is always returned, because every member must react to it (PUT-14). Besides the
+  // nobody waits. But Result::exceeds_quota is always returned, because every member must react to it. Besides the
   // command's own errors, the status may be corrupt or no_space (MNT-03), or an error of auth::Permissions.
   std::unique_ptr<Result> apply(const api::ParsedRequest& request, const ApplyOptions& options);
 

@@ -88,6 +88,7 @@ struct Lessor::Lease {
   // are much more frequent than expiries.
   env::Instant due = kForever;
   uint32_t place = kNotQueued;
+  bool is_expired = false;  // expired() has returned it; another thread's `now` may still be earlier
   absl::btree_set<Item*, ByKey> items;
 
   int64_t ttl_left() const { return remaining_ttl > 0 ? remaining_ttl : ttl; }
@@ -223,6 +224,13 @@ void Lessor::restore(const std::vector<LeaseRecord>& records) {
   memory_bytes_ = leases_.size() * Lease::kMemoryBytes;
 }
 
+void Lessor::swap_leases(Lessor& other) {
+  CHECK(!primary_ && !other.primary_);
+  leases_.swap(other.leases_);
+  items_.swap(other.items_);
+  memory_bytes_ = other.memory_bytes_.exchange(memory_bytes_);
+}
+
 std::optional<LeaseStatus> Lessor::status(LeaseId id, env::Instant now) const {
   const Lease* lease = find(id);
   if (lease == nullptr) return std::nullopt;
@@ -336,6 +344,7 @@ void Lessor::promote(env::Duration extend, env::Instant now) {
   queue_.clear();
   for (auto& [id, lease] : leases_) {
     lease->place = kNotQueued;
+    lease->is_expired = false;
     if (mutant("lease.expiry_of_an_earlier_reign") && lease->expiry != kForever)
       queue_put(*lease, lease->expiry);
     else
@@ -391,17 +400,11 @@ void Lessor::demote() {
 
 Lessor::Renewal Lessor::renew(LeaseId id, env::Instant now) {
   if (!primary_) return {.outcome = RenewOutcome::not_primary};
-  const Lease* lease = find(id);
-  if (lease == nullptr) return {.outcome = RenewOutcome::not_found};
-  if (lease->expiry <= now && !mutant("lease.renewed_after_its_end")) return {.outcome = RenewOutcome::expired};
-  if (options_.checkpoints && lease->remaining_ttl > 0) return {.outcome = RenewOutcome::checkpointed};
-  return renew_after_checkpoint(id, now);
-}
-
-Lessor::Renewal Lessor::renew_after_checkpoint(LeaseId id, env::Instant now) {
-  if (!primary_) return {.outcome = RenewOutcome::not_primary};
   Lease* lease = find(id);
   if (lease == nullptr) return {.outcome = RenewOutcome::not_found};
+  if ((lease->is_expired || lease->expiry <= now) && !mutant("lease.renewed_after_its_end"))
+    return {.outcome = RenewOutcome::expired};
+  if (options_.checkpoints && lease->remaining_ttl > 0) return {.outcome = RenewOutcome::checkpointed};
   refresh(*lease, env::Duration(0), now);
   return {.outcome = RenewOutcome::renewed, .ttl = lease->ttl};
 }
@@ -417,6 +420,7 @@ std::vector<LeaseId> Lessor::expired(env::Instant now, size_t limit) {
       continue;
     }
     ids.push_back(lease.id);
+    lease.is_expired = true;
     queue_put(lease, now + options_.expired_retry_interval);
   }
   return ids;

@@ -107,6 +107,8 @@ class Lessor {
   // Replaces all leases by the stored ones, without keys. TTLs below the minimum are raised. The lessor isn't primary
   // afterwards; leases start to expire when it is promoted (LEA-16).
   void restore(const std::vector<LeaseRecord>& records);
+  // Exchanges all leases and keys with `other`. Neither may be primary.
+  void swap_leases(Lessor& other);
 
   // --- time ---
 
@@ -123,8 +125,7 @@ class Lessor {
     // The lease has expired, but isn't revoked yet. The caller should retry when it is revoked or this lessor is
     // demoted (LEA-08).
     expired,
-    // The lease has a checkpoint, which must first be reset to 0 through the Raft log. Then call
-    // renew_after_checkpoint() (LEA-08).
+    // The lease has a checkpoint, which must first be reset to 0 through the Raft log (LEA-08).
     checkpointed
   };
   struct Renewal {
@@ -133,8 +134,6 @@ class Lessor {
   };
   // Restarts the lease's TTL.
   Renewal renew(LeaseId id, env::Instant now);
-  // Like renew(), but succeeds even if the lease is expired or has a checkpoint.
-  Renewal renew_after_checkpoint(LeaseId id, env::Instant now);
 
   // Returns the expired leases, the oldest first: at most `limit`, and at most revoke_rate / 2 (LEA-14). Each is
   // returned again after expired_retry_interval. Empty if this lessor isn't primary.
@@ -147,6 +146,7 @@ class Lessor {
 
   bool contains(LeaseId id) const { return leases_.contains(id.value); }
   size_t size() const { return leases_.size(); }
+  const LessorOptions& options() const { return options_; }
   // An estimate for the leases and their copies of the keys. Any thread, even during a change.
   size_t memory_bytes() const { return memory_bytes_; }
   std::optional<LeaseStatus> status(LeaseId id, env::Instant now) const;

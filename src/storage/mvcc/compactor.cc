@@ -356,8 +356,8 @@ void Compactor::finish() {
   jobs_.pop_front();
   running_ = false;
   core_.finished.store(job->at, std::memory_order_release);
-  const uint32_t hash =
-      (progress_.kept_before + progress_.kept_at == 0 ? progress_.hash_if_nothing_kept : progress_.hash).value();
+  const bool has_keys = progress_.kept_before + progress_.kept_at > 0;
+  const uint32_t hash = (has_keys ? progress_.hash : progress_.hash_if_nothing_kept).value();
   const env::Duration took = core_.environment.background.now() - began_;
   core_.metrics.db_compaction_total_ms.observe(milliseconds(took));
   core_.metrics.db_compaction_keys.add(static_cast<double>(deleted_));
@@ -370,7 +370,8 @@ void Compactor::finish() {
                               {"current-db-size-bytes", core_.backend.size()},
                               {"current-db-size-in-use-bytes", core_.backend.size_in_use()}});
   if (job->hash == CompactionJob::Hash::whole) {
-    core_.add_hash({hash, Revision(job->previous), Revision(job->at)});
+    // Without keys, it covers other records than the HashKV of a member that hasn't compacted yet.
+    if (has_keys) core_.add_hash({hash, Revision(job->previous), Revision(job->at)});
   } else {
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }

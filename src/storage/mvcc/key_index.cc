@@ -18,7 +18,7 @@ bool KeyIndex::find(std::string_view key, int64_t at, KeyVersions::State& state)
   if (deferred != deferred_.end())
     for (auto change = deferred->second.rbegin(); change != deferred->second.rend(); ++change)
       if (change->modified.main <= at) {
-        state = {change->modified, change->created, change->version};
+        state = static_cast<const KeyVersions::State&>(*change);
         return state.version != 0;
       }
   const KeyVersions* entry = tree_.find(key);
@@ -30,7 +30,7 @@ void KeyIndex::prefetch(const std::string_view* keys, size_t count) const {
   if (tree_.size() >= prefetch_keys_) tree_.prefetch(keys, count);
 }
 
-KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision, size_t value_bytes) {
+KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision, size_t value_bytes, bool has_lease) {
   WriteLock lock(mutex_);
   Before before;
   KeyVersions::State state;  // the newest one, which may be from the same transaction
@@ -38,11 +38,12 @@ KeyIndex::Before KeyIndex::put(std::string_view key, RevisionPair revision, size
     merge_deferred();
     tree_.update(key, [&](KeyVersions& entry) {
       if (entry.newest().main != 0 && entry.get(INT64_MAX, state)) before = {true, state.created, state.version};
-      entry.put(revision, value_bytes);
+      entry.put(revision, value_bytes, has_lease);
     });
   } else {
     if (find(key, INT64_MAX, state)) before = {true, state.created, state.version};
-    defer(key, {{revision, before.existed ? before.created : revision.main, before.version + 1}, value_bytes});
+    defer(key,
+          {{revision, before.existed ? before.created : revision.main, before.version + 1, has_lease}, value_bytes});
   }
   if (!before.existed) alive_.fetch_add(1, std::memory_order_relaxed);
   written_bytes_.store(written_bytes() + revision_bytes(key.size(), value_bytes), std::memory_order_release);
@@ -75,7 +76,8 @@ void KeyIndex::merge_deferred() const {
   for (const auto& [key, changes] : deferred_) {
     for (const DeferredChange& change : changes)
       tree_.update(key, [&](KeyVersions& entry) {
-        change.version == 0 ? void(entry.tombstone(change.modified)) : entry.put(change.modified, change.value_bytes);
+        change.version == 0 ? void(entry.tombstone(change.modified))
+                            : entry.put(change.modified, change.value_bytes, change.has_lease);
       });
   }
   deferred_.clear();
@@ -296,9 +298,9 @@ bool KeyIndex::restore_one(KeyVersions& entry, const Record& record) {
   }
   if (first || !entry.alive()) alive_.fetch_add(1, std::memory_order_relaxed);
   if (first) {
-    entry.restore(record.revision, record.created, record.version, record.value_bytes);
+    entry.restore(record.revision, record.created, record.version, record.value_bytes, record.has_lease);
   } else {
-    entry.put(record.revision, record.value_bytes);
+    entry.put(record.revision, record.value_bytes, record.has_lease);
   }
   return true;
 }

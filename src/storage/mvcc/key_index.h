@@ -43,7 +43,7 @@ class KeyIndex {
     int64_t created = 0;
     int64_t version = 0;
   };
-  Before put(std::string_view key, RevisionPair revision, size_t value_bytes = 0);
+  Before put(std::string_view key, RevisionPair revision, size_t value_bytes = 0, bool has_lease = false);
   // Returns false if the key isn't alive.
   bool tombstone(std::string_view key, RevisionPair revision);
 
@@ -93,6 +93,7 @@ class KeyIndex {
     int64_t created = 0;  // 0 for a tombstone, as is `version`
     int64_t version = 0;
     size_t value_bytes = 0;
+    bool has_lease = false;
   };
   static constexpr size_t kRestoreMax = kPrefetchMax;
   void restore(const std::string_view* keys, const Record* records, size_t count,

@@ -25,7 +25,7 @@ void KeyVersions::destroy(KeyVersions* entry) {
 bool KeyVersions::get(int64_t at, State& state) const {
   if (at >= mod_main_) {
     if (ended_) return false;
-    state = {{mod_main_, mod_sub_}, created_, version_};
+    state = {{mod_main_, mod_sub_}, created_, version_, has_lease_ != 0};
     return true;
   }
   if (!older_) return false;
@@ -37,6 +37,7 @@ bool KeyVersions::get(int64_t at, State& state) const {
   if (found.tombstone) return false;
   const size_t position = static_cast<size_t>(after - 1 - revisions.begin());
   state.modified = {found.main, found.sub};
+  state.has_lease = found.has_lease != 0;
   auto end = std::lower_bound(older_->ended.begin(), older_->ended.end(), position,
                               [](const Ended& e, size_t p) { return e.tombstone < p; });
   if (end != older_->ended.end()) {
@@ -55,14 +56,14 @@ bool KeyVersions::get(int64_t at, State& state) const {
 void KeyVersions::push_newest_to_older() {
   if (!older_) older_ = std::make_unique<Older>();
   if (ended_) older_->ended.push_back({older_->revisions.size(), created_, version_});
-  older_->revisions.push_back({mod_main_, mod_sub_, ended_, value_bytes_});
+  older_->revisions.push_back({mod_main_, mod_sub_, has_lease_, ended_, value_bytes_});
   older_->bytes += revision_bytes(key_bytes_, value_bytes_);
 }
 
-void KeyVersions::put(RevisionPair revision, size_t value_bytes) {
+void KeyVersions::put(RevisionPair revision, size_t value_bytes, bool has_lease) {
   CHECK(newest() < revision, "put at {}.{}, but the key already has {}.{}", revision.main, revision.sub, mod_main_,
-        mod_sub_);
-  CHECK(revision.sub <= UINT32_MAX);
+        newest().sub);
+  CHECK(revision.sub <= INT32_MAX);
   const bool begins = mod_main_ == 0 || ended_;
   if (mod_main_ != 0) push_newest_to_older();
   if (begins) {
@@ -72,13 +73,14 @@ void KeyVersions::put(RevisionPair revision, size_t value_bytes) {
   }
   ++version_;
   value_bytes_ = static_cast<uint32_t>(value_bytes);
+  has_lease_ = has_lease;
   mod_main_ = revision.main;
   mod_sub_ = static_cast<uint32_t>(revision.sub);
 }
 
 bool KeyVersions::tombstone(RevisionPair revision) {
   if (ended_) return false;
-  CHECK(newest() < revision && revision.sub <= UINT32_MAX);
+  CHECK(newest() < revision && revision.sub <= INT32_MAX);
   push_newest_to_older();
   value_bytes_ = 0;
   ended_ = 1;
@@ -87,13 +89,14 @@ bool KeyVersions::tombstone(RevisionPair revision) {
   return true;
 }
 
-void KeyVersions::restore(RevisionPair modified, int64_t created, int64_t version, size_t value_bytes) {
-  CHECK(mod_main_ == 0 && modified.sub <= UINT32_MAX);
+void KeyVersions::restore(RevisionPair modified, int64_t created, int64_t version, size_t value_bytes, bool has_lease) {
+  CHECK(mod_main_ == 0 && modified.sub <= INT32_MAX);
   mod_main_ = modified.main;
   mod_sub_ = static_cast<uint32_t>(modified.sub);
   created_ = created;
   version_ = version;
   value_bytes_ = static_cast<uint32_t>(value_bytes);
+  has_lease_ = has_lease;
 }
 
 void KeyVersions::restore_tombstone(RevisionPair modified) {

@@ -48,16 +48,17 @@ class KeyVersions {
     RevisionPair modified;
     int64_t created = 0;
     int64_t version = 0;
+    bool has_lease = false;
   };
   // Returns the key's state at main revision `at`, or false if the key didn't exist then.
   bool get(int64_t at, State& state) const;
 
   // `revision` must be above all earlier ones.
-  void put(RevisionPair revision, size_t value_bytes = 0);
+  void put(RevisionPair revision, size_t value_bytes = 0, bool has_lease = false);
   // Returns false and changes nothing if the key isn't alive.
   bool tombstone(RevisionPair revision);
   // Initialise a new entry from the key's oldest record in the backend. Earlier revisions may have been compacted.
-  void restore(RevisionPair modified, int64_t created, int64_t version, size_t value_bytes = 0);
+  void restore(RevisionPair modified, int64_t created, int64_t version, size_t value_bytes = 0, bool has_lease = false);
   void restore_tombstone(RevisionPair modified);
 
   enum class Left : uint8_t { something, nothing };
@@ -97,7 +98,8 @@ class KeyVersions {
  private:
   struct Past {
     int64_t main;
-    uint32_t sub;
+    uint32_t sub : 31;
+    uint32_t has_lease : 1;
     uint32_t tombstone : 1;
     uint32_t value_bytes : 31;
   };
@@ -117,7 +119,7 @@ class KeyVersions {
   ~KeyVersions() = default;
   Past at_position(size_t i) const {
     if (older_ && i < older_->revisions.size()) return older_->revisions[i];
-    return {mod_main_, mod_sub_, ended_, value_bytes_};
+    return {mod_main_, mod_sub_, has_lease_, ended_, value_bytes_};
   }
   void push_newest_to_older();
   std::optional<size_t> newest_at(int64_t at) const;
@@ -128,7 +130,8 @@ class KeyVersions {
   int64_t created_ = 0;
   int64_t version_ = 0;
   std::unique_ptr<Older> older_;
-  uint32_t mod_sub_ = 0;
+  uint32_t mod_sub_ : 31 = 0;
+  uint32_t has_lease_ : 1 = 0;
   uint32_t value_bytes_ = 0;
   uint32_t key_bytes_ : 31;
   uint32_t ended_ : 1 = 0;

@@ -73,7 +73,7 @@ class Pin {
     std::optional<RevisionPair> find(std::string_view key, Revision at) const;
 
     // Visits up to Thresholds::index_step_keys keys of [from, end) at revision `at`; see RangeOptions. The pairs are
-    // those of RangeKind::keys_only. If `visit` returns false, its key is left for the next call. Returns false at the
+    // those of RangeKind::indexed. If `visit` returns false, its key is left for the next call. Returns false at the
     // end of the range; otherwise `from` is where to continue.
     using KeyVisitor = absl::FunctionRef<bool(const KeyValueView& indexed, RevisionPair record)>;
     // It may skip keys that were last modified before `modified_from`.

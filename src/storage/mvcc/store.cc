@@ -72,7 +72,7 @@ Revision WriteTxn::put(std::string_view key, std::string_view value, LeaseId lea
   ++puts_;
   put_bytes_ += static_cast<int64_t>(key.size() + value.size());
   const RevisionPair revision{begin_revision_.value + 1, static_cast<int64_t>(changes_.size())};
-  const KeyIndex::Before before = core_.index.put(key, revision, value.size());
+  const KeyIndex::Before before = core_.index.put(key, revision, value.size(), lease != LeaseId());
   const KeyValueView pair{.key = key,
                           .value = value,
                           .create_revision = Revision(before.existed ? before.created : revision.main),
@@ -203,6 +203,23 @@ std::optional<std::string> Store::find_key(RevisionPair record) const {
   };
   const int64_t at = std::max(record.main, compacted_revision().value);
   for (std::string from; core_->index.visit(from, kNoEnd, at, compare) == KeyIndex::Step::more && !found;) {
+  }
+  return found;
+}
+bool Store::recreates_key_at(Revision revision) const {
+  bool found = false;
+  const auto look = [&](const KeyVersions& entry) {
+    bool is_deleted = false;
+    entry.visit_changes(revision.value, [&](const KeyVersions::Change& change) {
+      if (change.id.revision.main != revision.value) return false;
+      found |= std::exchange(is_deleted, change.id.tombstone);
+      return true;
+    });
+    return !found;
+  };
+  std::string from;
+  while (core_->index.visit_changed(from, kNoEnd, revision.value, revision.value, look) == KeyIndex::Step::more &&
+         !found) {
   }
   return found;
 }

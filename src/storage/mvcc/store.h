@@ -70,9 +70,12 @@ class StoreCore;
 
 enum class RangeKind : uint8_t {
   pairs,      // keys with values and all fields
-  keys_only,  // from the index alone: no value, and lease is 0 (KV-07, TRP-06)
+  keys_only,  // without values; only the records of keys with a lease are read (KV-07)
+  indexed,    // from the index alone: like keys_only, but any lease is kSomeLease
   count_only  // no pairs (KV-06)
 };
+inline constexpr LeaseId kSomeLease(-1);
+
 enum class Count : uint8_t {
   total,        // all keys of the range, whatever the limit (KV-05)
   up_to_limit,  // may stop counting at the limit
@@ -89,7 +92,7 @@ struct RangeOptions {
   // kSkippedKeysPerStep keys that it looks at without returning them, and for every kBytesPerStep bytes of a large value. If
   // the token says to stop, the read fails with the token's status (KV-15).
   limits::StopToken* stop = nullptr;
-  // If set, pairs are read and visited only if this accepts them. It sees them as with RangeKind::keys_only, under
+  // If set, pairs are read and visited only if this accepts them. It sees them as with RangeKind::indexed, under
   // the index's lock. The others are counted, but not towards `limit`. Single keys aren't filtered.
   const absl::FunctionRef<bool(const KeyValueView&)>* filter = nullptr;
   Revision modified_from = {};  // `filter` rejects all older pairs, so they needn't be looked at
@@ -314,6 +317,9 @@ class Store {
 
   // Returns the key that was written at revision `record`, if that version is still in the index. Looks at all keys.
   std::optional<std::string> find_key(RevisionPair record) const;
+
+  // True if one transaction has deleted a key and put it again at `revision`. Looks at the keys that have changed since.
+  bool recreates_key_at(Revision revision) const;
 
   // Computes HashKV (BKT-13, MNT-07). Revision 0 means the current one. Scans the whole bucket: don't call it on the
   // apply owner's executor.

@@ -119,6 +119,15 @@ bool StoreCore::read(backend::ReadView& view, RevisionKey record, KeyValueView& 
 
 namespace {
 
+bool needs_record(RangeKind kind, const KeyVersions::State& state) {
+  return kind == RangeKind::pairs || (kind == RangeKind::keys_only && state.has_lease);
+}
+
+const KeyValueView& as_requested(RangeKind kind, KeyValueView& pair) {
+  if (kind != RangeKind::pairs) pair.value = pair.encoded = {};
+  return pair;
+}
+
 backend::ReadView view_for(backend::Backend& backend, const RangeOptions& range) {
   backend::ReadView view = backend.view();
   if (range.stop != nullptr && !range.stop->may_block()) view.forbid_blocking();
@@ -137,14 +146,14 @@ absl::StatusOr<RangeSummary> StoreCore::visit_one(std::string_view key, const Ra
                                                   int64_t now, PairVisitor visit) {
   KeyVersions::State state;
   if (!index.get(key, at, state)) return RangeSummary{0, Revision(now)};
-  if (range.kind == RangeKind::keys_only) {
-    visit(indexed_pair(key, state));
-  } else if (range.kind == RangeKind::pairs) {
+  if (needs_record(range.kind, state)) {
     if (range.stop != nullptr && range.stop->step()) return range.stop->status();
     backend::ReadView view = view_for(backend, range);
     KeyValueView pair;
     if (!read(view, {state.modified}, pair)) return error_of(view, range);
-    visit(pair);
+    visit(as_requested(range.kind, pair));
+  } else if (range.kind != RangeKind::count_only) {
+    visit(indexed_pair(key, state));
   }
   return RangeSummary{1, Revision(now)};
 }
@@ -192,7 +201,7 @@ absl::StatusOr<int64_t> StoreCore::visit_pairs(std::string from, std::string_vie
     uint32_t key_begin;
   };
   std::vector<Found> found;
-  std::string keys;  // for keys_only: entries may be erased once the lock is released
+  std::string keys;  // unless all records are read: entries may be erased once the lock is released
   int64_t taken = 0;
   KeyIndex::Step step;
   // Takes steps in proportion to the work since the last ones.
@@ -200,7 +209,7 @@ absl::StatusOr<int64_t> StoreCore::visit_pairs(std::string from, std::string_vie
   const auto take = [&](const KeyVersions& entry, const KeyVersions::State& state) {
     if (range.filter != nullptr && !(*range.filter)(indexed_pair(entry.key(), state))) return true;
     found.push_back({state, static_cast<uint32_t>(keys.size())});
-    if (range.kind == RangeKind::keys_only) keys.append(entry.key());
+    if (range.kind != RangeKind::pairs) keys.append(entry.key());
     return ++taken != range.limit;
   };
   do {
@@ -209,9 +218,17 @@ absl::StatusOr<int64_t> StoreCore::visit_pairs(std::string from, std::string_vie
     step = index.visit(from, end, at, take, range.modified_from.value);
     if (given_up(step == KeyIndex::Step::more ? index_step_cost - found.size() / kSkippedKeysPerStep : 0))
       return range.stop->status();
-    if (range.kind == RangeKind::keys_only) {
+    if (range.kind != RangeKind::pairs) {
+      std::optional<backend::ReadView> view;
       for (size_t i = 0; i < found.size(); ++i) {
         if (given_up()) return range.stop->status();
+        if (needs_record(range.kind, found[i].state)) {
+          if (!view) view.emplace(view_for(backend, range));
+          KeyValueView pair;
+          if (!read(*view, {found[i].state.modified}, pair)) return error_of(*view, range);
+          visit(as_requested(range.kind, pair));
+          continue;
+        }
         const size_t begin = found[i].key_begin;
         const size_t behind = i + 1 < found.size() ? found[i + 1].key_begin : keys.size();
         visit(indexed_pair(std::string_view(keys).substr(begin, behind - begin), found[i].state));
@@ -407,7 +424,8 @@ absl::StatusOr<uint64_t> StoreCore::restore_records(std::vector<std::pair<std::s
       lease_of_key.erase(key);
     }
     keys[waiting] = key;
-    records[waiting] = {record.id.revision, record.id.tombstone, record.created, record.version, record.value_bytes};
+    records[waiting] = {record.id.revision, record.id.tombstone, record.created,
+                        record.version,     record.value_bytes,  record.lease != LeaseId()};
     if (++waiting == keys.size()) restore_waiting();
   });
   restore_waiting();

@@ -90,7 +90,8 @@ inline KeyValueView indexed_pair(std::string_view key, const KeyVersions::State&
   return {.key = key,
           .create_revision = Revision(state.created),
           .mod_revision = Revision(state.modified.main),
-          .version = state.version};
+          .version = state.version,
+          .lease = state.has_lease ? kSomeLease : LeaseId()};
 }
 
 class StoreCore : public std::enable_shared_from_this<StoreCore> {

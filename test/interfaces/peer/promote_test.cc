@@ -1,6 +1,8 @@
 // Tests how a member forwards a promotion to the leader: both sides of POST /members/promote/{id}.
 #include "base/errors.h"
 #include "gtest/gtest.h"
+#include "peer/headers.h"
+#include "peer/lease_forwarder.h"
 #include "peer/peer_endpoints.h"
 #include "test/interfaces/peer/peer_port.h"
 #include "test/member/server/cluster_world.h"
@@ -34,7 +36,7 @@ struct PromoteTest : ::testing::Test, PeerPort {
 
   const Identity self{MemberId(0xabc), ClusterId(0xdef), {}};
   server::V3World w;
-  server::ClusterWorld cluster{w, pool.at(0), clock};
+  server::ClusterWorld cluster{w, clock};
   absl::StatusOr<auth::Caller> caller = auth::Caller();
   std::string token;
   OneEndpoint endpoint{promote_endpoint(
@@ -62,6 +64,28 @@ TEST_F(PromoteTest, PreservesTheLeadersErrors) {
   EXPECT_TRUE(is(promote(0x99).status(), EtcdError::member_not_found));
   cluster.raft.matches[MemberId(0xabc)] = Index(100);
   EXPECT_TRUE(is(promote(0xabc).status(), EtcdError::member_not_learner));
+}
+
+// PEERH-03, PEERH-04
+TEST(ForwardedRequests, AReverseProxysNotFoundIsNotTheLeadersResponse) {
+  for (const bool is_leaders : {false, true}) {
+    OneEndpoint endpoint([is_leaders](const http::HttpExchangeRef& exchange) {
+      const char* own = exchange->request().path() == kLeasesPath ? "lease not found" : "membership: ID not found";
+      reply_plain_error(*exchange, 404, is_leaders ? own : "404 page not found");
+    });
+    limits::ClientQuota descriptors({1});
+    PeerPort port;
+    LeaseForwarder leases(port.pool.at(0), port.settings, {1}, descriptors);
+    port.serve(endpoint);
+    const auto promoted =
+        port.wait<Members>([&](auto done) { port.remote.promote(port.request(), MemberId(1), "", std::move(done)); });
+    const auto renewed = port.wait<int64_t>([&](auto done) {
+      leases.renew({port.request().url, LeaseId(1), &port.pool.at(0), std::chrono::seconds(10)}, std::move(done));
+    });
+    EXPECT_EQ(is(promoted.status(), EtcdError::member_not_found), is_leaders) << promoted.status();
+    EXPECT_EQ(is(renewed.status(), EtcdError::lease_not_found), is_leaders) << renewed.status();
+    port.close();
+  }
 }
 
 // VD-11

@@ -188,22 +188,6 @@ TEST_F(OwnerTest, ALostConfChangeIsNotRepeated) {
   EXPECT_EQ(status, error(EtcdError::timeout_due_to_leader_fail));
 }
 
-// LEA-07. The first tick after a pause says nothing about what the others have done meanwhile.
-TEST_F(RaftOwnerTest, ALeaderDoubtsItsLeadershipAfterAPause) {
-  owner_->apply_conf_change({.type = raft::ConfChangeType::add_learner_node, .node_id = MemberId(2)},
-                            kBootstrapIndex + 1);
-  const auto tick_after = [&](env::Duration time) {
-    clock_.advance(time);
-    executor_.run();
-    return raft_state_.ticked() == clock_.now();
-  };
-  EXPECT_TRUE(tick_after(std::chrono::milliseconds(100)));
-  EXPECT_FALSE(tick_after(std::chrono::seconds(3)));
-  int ticks = 1;
-  while (ticks < 100 && !tick_after(std::chrono::milliseconds(100))) ++ticks;
-  EXPECT_NEAR(ticks, 20, 3);
-}
-
 // PUT-02
 TEST(ApplyLag, IsOverloadOnlyIfItLastsOrIsHuge) {
   ApplyLag lag;

@@ -60,6 +60,23 @@ TEST_F(ReadIndexTest, WaitingReadersShareARoundAndLateReadersUseTheNext) {
   EXPECT_EQ(second, 1);
 }
 
+// LEA-07
+TEST_F(ReadIndexTest, AQuorumConfirmsTheTimeOfTheRequestWithoutWaitingForApply) {
+  int reads = 0, confirmations = 0;
+  const env::Instant asked = clock_.now();
+  read(&reads);
+  reads_.add({.reply_on = &executor_,
+              .done = [&](const absl::Status& s) { confirmations += s.ok(); },
+              .waits_for_apply = false});
+  executor_.run();
+  clock_.advance(std::chrono::milliseconds(400));
+  reads_.on_read_states({state(raft_.ids[0], 10)});
+  executor_.run();
+  EXPECT_EQ(confirmations, 1);
+  EXPECT_EQ(reads, 0);
+  EXPECT_EQ(raft_state_.confirmed_at(), asked);
+}
+
 TEST_F(ReadIndexTest, AbandonedReadersLeaveEveryStage) {
   limits::FakeRequester client;
   int patient = 0, cancelled = 0, expired = 0;

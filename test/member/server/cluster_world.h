@@ -69,18 +69,16 @@ class FakePeers : public consensus::NoPeers {
 };
 
 struct ClusterWorld {
-  ClusterWorld(V3World& w, env::Executor& apply, const env::Clock& clock,
+  ClusterWorld(V3World& w, const env::Clock& clock,
                MembershipChanges::Options options = {.request_timeout = std::chrono::seconds(7),
                                                      .election_timeout = std::chrono::seconds(1)})
       : conf_changes(w.member),
         raft(w.member),
-        applied(apply, raft_state),
         membership({.proposer = conf_changes,
                     .reader = w.reader,
                     .member = w.member,
                     .permissions = w.access,
                     .raft = raft,
-                    .applied = applied,
                     .peers = peers,
                     .remote = &remote,
                     .clock = clock,
@@ -103,8 +101,6 @@ struct ClusterWorld {
   FakeRaft raft;
   FakePeers peers;
   cluster::FakeRemote remote;
-  consensus::PublishedRaftState raft_state;
-  consensus::AppliedWaits applied;
   MembershipChanges membership;
   LeaderTransfer transfer;
   Downgrades downgrades;

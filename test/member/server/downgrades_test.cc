@@ -13,7 +13,7 @@ namespace {
 using std::chrono::seconds;
 
 struct DowngradesTest : ::testing::Test {
-  DowngradesTest() : cluster(w, w.world.owner, w.world.clock) {}
+  DowngradesTest() : cluster(w, w.world.clock) {}
   Downgrades::Done note() {
     response.reset();
     return [this](absl::StatusOr<std::string> result) { response = std::move(result); };
@@ -81,15 +81,17 @@ TEST_F(DowngradesTest, FailsWithoutClusterVersionOrLinearizableRead) {
 }
 
 // MNT-11, TRP-34
-TEST_F(DowngradesTest, CancellingAlwaysSucceeds) {
+TEST_F(DowngradesTest, CancellingFailsOnlyIfADowngradeMayRemain) {
   EXPECT_EQ(cancel(), "3.7") << "nothing to cancel";
   EXPECT_TRUE(w.proposer.proposals.empty());
   set_downgrade(true, "3.6.0");
   w.proposer.next = std::make_unique<apply::Result>();
   EXPECT_EQ(cancel(), "3.7");
   EXPECT_FALSE(proposed().enabled());
+  w.proposer.next = std::make_unique<apply::Result>(apply::Result{error(EtcdError::timeout)});
+  EXPECT_EQ(cancel(), holdfast::text(EtcdError::timeout));
   w.reader.set(error(EtcdError::no_leader));
-  EXPECT_EQ(cancel(), "3.7");
+  EXPECT_EQ(cancel(), holdfast::text(EtcdError::no_leader));
 }
 
 // VER-08

@@ -12,7 +12,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 struct LeaderTransferTest : ::testing::Test {
-  LeaderTransferTest() : cluster(w, w.world.owner, w.world.clock) {
+  LeaderTransferTest() : cluster(w, w.world.clock) {
     membership::RecordChanges records;
     for (const MemberId id : {kTwo, kThree})
       w.member.cluster_now->add({.id = id, .peer_urls = {"http://" + hex_id(id.value)}, .name = hex_id(id.value)},

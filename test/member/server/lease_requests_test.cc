@@ -19,14 +19,14 @@ constexpr lease::LessorOptions kLeases{.ttl_min = 2, .checkpoints = true, .check
 
 struct LeaseRequestsTest : testing::Test {
   explicit LeaseRequestsTest(LeaseRequests::Options options = {})
-      : l(w.world.owner, w.proposer, w.reader, w.member, w.metrics, w.log, options, kLeases) {}
+      : l(w.world.owner, w.proposer, w.reader, w.member, w.metrics, options, kLeases) {}
 
   void grant(int64_t id, int64_t ttl) { ASSERT_TRUE(l.lessor.grant(LeaseId(id), ttl, w.world.clock.now()).ok()); }
   void pass(env::Duration time) {
-    // The member ticks all the while.
+    // A quorum confirms the leader all the while.
     for (env::Duration left = time; left.count() > 0; left -= milliseconds(100)) {
       w.world.pass(std::min<env::Duration>(left, milliseconds(100)));
-      l.raft_state.set_ticked(w.world.clock.now());
+      l.raft_state.set_confirmed_at(w.world.clock.now());
     }
   }
   struct Pending {
@@ -72,27 +72,33 @@ TEST_F(LeaseRequestsTest, TheLeaderRenewsAtOnce) {
 
 // FG-08: a missing lease may just not be applied yet, so the response waits for the committed entries.
 TEST_F(LeaseRequestsTest, WaitsForApplyIfLeaseIsMissing) {
-  l.raft_state.set_committed(Index(5));
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
-  const auto pending = renew(7);
-  EXPECT_FALSE(pending->response);
+  std::optional<absl::StatusOr<int64_t>> response;
+  l.requests.renew(w.context(), LeaseId(7), [&](absl::StatusOr<int64_t> ttl) { response = std::move(ttl); });
+  EXPECT_FALSE(response);
   grant(7, 10);
-  l.raft_state.set_applied(Index(5));
-  l.applied.on_applied(Index(5), Term(1));
   w.world.run_ready();
-  ASSERT_TRUE(pending->response);
-  EXPECT_EQ(pending->response->value(), 10);
+  EXPECT_EQ(response, absl::StatusOr<int64_t>(10));
 }
 
-TEST_F(LeaseRequestsTest, WaitForAppliedIndexTimesOut) {
-  l.raft_state.set_committed(Index(5));
+TEST_F(LeaseRequestsTest, OnlyAQuorumCanDenyALease) {
+  w.reader.set(error(EtcdError::timeout));
+  EXPECT_TRUE(failed(renew(7), EtcdError::timeout));
+  EXPECT_EQ(look_up(7)->response->status(), error(EtcdError::timeout));
+}
+
+// Its lessor may still be the primary of an earlier term, and have a lease that another leader has revoked.
+TEST_F(LeaseRequestsTest, ALeaderRenewsNothingBeforeItHasAppliedItsFirstEntry) {
+  grant(7, 10);
+  l.raft_state.set_term(Term(3));
+  EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
   const auto renewal = renew(7);
-  const auto lookup = look_up(7);
-  pass(milliseconds(999));
+  pass(seconds(1));
   EXPECT_FALSE(renewal->response);
-  pass(milliseconds(1));
-  EXPECT_TRUE(failed(renewal, EtcdError::timeout_wait_applied_index));
-  EXPECT_TRUE(is(lookup->response->status(), EtcdError::timeout_wait_applied_index));
+  l.lessor.revoke(LeaseId(7));
+  l.raft_state.set_begun_term(Term(3));
+  pass(seconds(1));
+  EXPECT_TRUE(failed(renewal, EtcdError::lease_not_found));
 }
 
 TEST_F(LeaseRequestsTest, AnUnknownLeaseIsNotFound) {
@@ -103,14 +109,9 @@ TEST_F(LeaseRequestsTest, AnUnknownLeaseIsNotFound) {
 // VD-17
 TEST_F(SlowLeaseRequestsTest, WithoutTheGateEveryRenewalWaits) {
   grant(7, 10);
-  l.raft_state.set_committed(Index(5));
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
-  const auto pending = renew(7);
-  EXPECT_FALSE(pending->response);
-  l.raft_state.set_applied(Index(5));
-  l.applied.on_applied(Index(5), Term(1));
-  w.world.run_ready();
-  EXPECT_EQ(pending->response->value(), 10);
+  EXPECT_EQ(renew(7)->response->value(), 10);
+  EXPECT_EQ(w.reader.reads, 1);
 }
 
 // TRP-27: an expired lease does not come back to life.
@@ -135,18 +136,29 @@ TEST_F(LeaseRequestsTest, AnExpiredLeaseWaitsForItsRevocation) {
   EXPECT_EQ(l.leader.asked.size(), 1u);
 }
 
-// A leader whose ticks are late confirms its leadership with the other members.
-TEST_F(LeaseRequestsTest, PausedLeaderConfirmsLeadership) {
+TEST_F(LeaseRequestsTest, AConfirmationLastsHalfAnElectionTimeout) {
   grant(7, 10);
-  w.world.pass(milliseconds(301));  // no tick
+  w.world.pass(milliseconds(499));
+  EXPECT_TRUE(l.requests.renew_at_once(w.context(), LeaseId(7)));
+  w.world.pass(milliseconds(1));
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
   EXPECT_EQ(renew(7)->response->value(), 10);
   EXPECT_EQ(w.reader.reads, 1);
   w.reader.set(error(EtcdError::timeout));
-  EXPECT_TRUE(failed(renew(7), EtcdError::not_primary_lessor));
-  w.reader.set(absl::OkStatus());
-  l.raft_state.set_lead(MemberId(0xfff));
-  EXPECT_TRUE(failed(renew(7), EtcdError::not_primary_lessor));
+  EXPECT_TRUE(failed(renew(7), EtcdError::timeout));
+  w.reader.set(error(EtcdError::leader_changed));
+  w.member.leader_id = 0xfff;
+  l.leader.ttls = {9};
+  EXPECT_EQ(renew(7)->response->value(), 9);
+}
+
+// The renewal's thread has read the clock before the expirer's.
+TEST_F(LeaseRequestsTest, ALeaseThatWasChosenForRevocationIsNotRenewed) {
+  grant(7, 2);
+  const env::Instant now = w.world.clock.now();
+  EXPECT_THAT(l.lessor.with([&](lease::Lessor& lessor) { return lessor.expired(now + seconds(2), 1); }),
+              ElementsAre(LeaseId(7)));
+  EXPECT_EQ(l.lessor.renew(LeaseId(7), now + seconds(1)).outcome, lease::Lessor::RenewOutcome::expired);
 }
 
 TEST_F(LeaseRequestsTest, FollowersForwardToTheLeader) {
@@ -245,8 +257,15 @@ TEST_F(LeaseRequestsTest, PeerRequestsAreNotForwarded) {
 TEST_F(LeaseRequestsTest, ACheckpointIsResetBeforeARenewal) {
   grant(7, 1000);
   l.lessor.with([&](lease::Lessor& lessor) { lessor.checkpoint(LeaseId(7), 600, w.world.clock.now()); });
-  EXPECT_EQ(renew(7)->response->value(), 1000);
-  ASSERT_EQ(w.proposer.seen().size(), 1u);
+  w.proposer.next = std::make_unique<apply::Result>(apply::Result{error(EtcdError::timeout)});
+  EXPECT_TRUE(failed(renew(7), EtcdError::timeout));
+  w.proposer.next = std::make_unique<apply::Result>();
+  std::optional<absl::StatusOr<int64_t>> response;
+  l.requests.renew(w.context(), LeaseId(7), [&](absl::StatusOr<int64_t> ttl) { response = std::move(ttl); });
+  l.lessor.with([&](lease::Lessor& lessor) { lessor.checkpoint(LeaseId(7), 0, w.world.clock.now()); });
+  w.world.run_ready();
+  EXPECT_EQ(response, absl::StatusOr<int64_t>(1000));
+  ASSERT_EQ(w.proposer.seen().size(), 2u);
   EXPECT_EQ(w.proposer.seen()[0].command, api::Command::lease_checkpoint);
   EXPECT_EQ(w.proposer.seen()[0].request, std::string("\x0a\x02\x08\x07", 4));
 }
@@ -255,6 +274,7 @@ TEST_F(LeaseRequestsTest, ACheckpointIsResetBeforeARenewal) {
 TEST_F(LeaseRequestsTest, ALeaseRevokedDuringItsRenewalIsNotFound) {
   grant(7, 1000);
   l.lessor.with([&](lease::Lessor& lessor) { lessor.checkpoint(LeaseId(7), 600, w.world.clock.now()); });
+  w.proposer.next = std::make_unique<apply::Result>();
   std::optional<absl::StatusOr<int64_t>> response;
   l.requests.renew(w.context(), LeaseId(7), [&](absl::StatusOr<int64_t> ttl) { response = std::move(ttl); });
   while (w.proposer.seen().empty() && w.world.owner.run_one()) {
@@ -292,6 +312,27 @@ TEST_F(LeaseRequestsTest, LeaseAccessRequiresPermissionOnItsKeys) {
   EXPECT_TRUE(is(look_up(1)->response->status(), EtcdError::user_empty));
 }
 
+TEST_F(LeaseRequestsTest, TheLeadersKeysNeedPermissionsToo) {
+  l.follow(MemberId(0xfff));
+  w.member.leader_id = 0xfff;
+  l.access.admin = error(EtcdError::permission_denied);
+  l.access.forbidden = "secret";
+  l.leader.infos = {LeaseInfo{20, 30, {"z", "secret", "a"}}, LeaseInfo{20, 30, {"z", "a"}}};
+  EXPECT_EQ(look_up(7, LeaseKeys::included)->response->status(), error(EtcdError::permission_denied));
+  EXPECT_THAT(look_up(7, LeaseKeys::included)->response->value().keys, ElementsAre("a", "z"));
+}
+
+TEST_F(LeaseRequestsTest, ASnapshotsLeasesAppearWithTheirKeys) {
+  l.access.admin = error(EtcdError::permission_denied);
+  l.access.forbidden = "secret";
+  l.lessor.begin_restore({{.id = LeaseId(2), .ttl = 300}});
+  EXPECT_TRUE(l.requests.list(w.context())->empty());
+  l.lessor.attach(LeaseId(2), "secret");
+  l.lessor.finish_restore();
+  EXPECT_EQ(l.requests.list(w.context()).status(), error(EtcdError::permission_denied));
+  EXPECT_TRUE(l.lessor.with([](const lease::Lessor& lessor) { return lessor.is_consistent(); }));
+}
+
 // --- chores ---
 
 TEST_F(LeaseRequestsTest, ASuspendedExpirerIsPromotedLaterIfItStillLeads) {
@@ -321,7 +362,7 @@ TEST_F(LeaseRequestsTest, ExpiredLeasesAreRevokedByTheLeaderOnly) {
   pass(seconds(1));
   EXPECT_TRUE(w.proposer.seen().empty());
   w.reader.set(error(EtcdError::timeout));
-  w.world.pass(seconds(2));  // no ticks
+  w.world.pass(seconds(2));  // no confirmation
   EXPECT_TRUE(w.proposer.seen().empty());
   EXPECT_GT(w.reader.reads, 0);
   w.reader.set(absl::OkStatus());

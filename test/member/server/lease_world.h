@@ -67,18 +67,15 @@ class FakeAccess : public auth::Permissions {
 };
 
 struct LeaseWorld {
-  static constexpr env::Duration kHeartbeat = std::chrono::milliseconds(100);
-
   LeaseWorld(env::Executor& apply, consensus::Proposer& proposer, consensus::LinearizableReader& reader,
-             const consensus::MemberInfo& member, env::Metrics& metrics, Logger& log,
-             LeaseRequests::Options options = {}, lease::LessorOptions lease_options = {})
+             const consensus::MemberInfo& member, env::Metrics& metrics, LeaseRequests::Options options = {},
+             lease::LessorOptions lease_options = {})
       : lessor(lease_options, metrics),
-        applied(apply, raft_state),
-        leadership(raft_state, reader, log, member.member_id(), kHeartbeat),
+        leadership(raft_state, reader, options.election_timeout),
         requests({.lessor = lessor,
                   .member = member,
                   .leadership = leadership,
-                  .applied = applied,
+                  .reader = reader,
                   .proposer = proposer,
                   .permissions = access,
                   .leader = leader},
@@ -88,7 +85,7 @@ struct LeaseWorld {
   void lead(env::Instant now) {
     raft_state.set_state(raft::StateType::leader);
     raft_state.set_lead(MemberId(0xabc));
-    raft_state.set_ticked(now);
+    raft_state.set_confirmed_at(now);
     lessor.promote(std::chrono::seconds(1), now);
   }
   void follow(MemberId who) {
@@ -99,7 +96,6 @@ struct LeaseWorld {
 
   consensus::PublishedRaftState raft_state;
   apply::GuardedLessor lessor;
-  consensus::AppliedWaits applied;
   consensus::Leadership leadership;
   FakeAccess access;
   FakeLeaderLessor leader;

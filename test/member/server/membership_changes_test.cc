@@ -13,7 +13,7 @@ using std::chrono::seconds;
 struct MembershipChangesTest : ::testing::Test {
   MembershipChangesTest() {
     w.world.clock.set(100'000'000'000);
-    cluster.emplace(w, w.world.owner, w.world.clock);
+    cluster.emplace(w, w.world.clock);
   }
   // Voters besides this one; started, and connected since the beginning.
   void add_voter(MemberId id, bool connected = true) {
@@ -143,7 +143,7 @@ TEST_F(MembershipChangesTest, RemovingLeavesAQuorumThatIsConnected) {
 }
 
 TEST_F(MembershipChangesTest, AllowsUnsafeChangesWithoutStrictCheck) {
-  cluster.emplace(w, w.world.owner, w.world.clock,
+  cluster.emplace(w, w.world.clock,
                   MembershipChanges::Options{
                       .strict_reconfig_check = false, .request_timeout = seconds(7), .election_timeout = seconds(1)});
   add_voter(kTwo, /*connected=*/false);
@@ -204,13 +204,9 @@ TEST_F(MembershipChangesTest, FollowerRetriesUntilTheDeadline) {
 
 TEST_F(MembershipChangesTest, PromotionWaitsForWhatIsCommitted) {
   cluster->raft.matches[kLearner] = Index(100);
-  cluster->raft_state.set_committed(Index(5));
+  w.reader.set(error(EtcdError::timeout));
   cluster->membership.promote(w.context(), kLearner, "", note());
-  w.world.run_ready();
-  EXPECT_FALSE(response);
-  cluster->raft_state.set_applied(Index(5));
-  cluster->applied.on_applied(Index(5), Term(1));
-  EXPECT_TRUE(wait().ok());
+  EXPECT_EQ(wait(), error(EtcdError::timeout));
 }
 
 }  // namespace

@@ -70,12 +70,13 @@ TEST_F(RangeStreamTest, ChunksMergeToTheRange) {  // RS-01, RS-03, RS-05, VD-16
   }
   EXPECT_THAT(sizes, ElementsAre(10, 20, 40, 25));
   EXPECT_EQ(merged.SerializeAsString(), server.range(request)->SerializeAsString());
-  EXPECT_TRUE(stream->final_status().ok());
 }
 
 TEST_F(RangeStreamTest, RevisionIsPinned) {  // RS-04, RS-07, TRP-24
   for (int i = 0; i < 15; ++i) w.put(fmt::format("k{:02}", i), "v");
-  auto stream = open(all_keys());
+  pb::RangeRequest request = all_keys();
+  request.set_revision(-1);
+  auto stream = open(request);
   next(*stream);
   w.put("k99", "later");
   const pb::RangeResponse last = next(*stream);
@@ -131,31 +132,23 @@ TEST_F(RangeStreamTest, ChunksShrinkWithBigValues) {  // RS-03
   EXPECT_EQ(next(stream).kvs_size(), 5);
 }
 
-TEST_F(RangeStreamTest, SortsWithinChunks) {  // RS-02
-  for (int i = 0; i < 12; ++i) w.put(fmt::format("k{:02}", i), fmt::format("v{:02}", 50 - i));
-  pb::RangeRequest request = all_keys();
-  request.set_sort_target(pb::RangeRequest::VALUE);
-  auto stream = open(request);
-  const pb::RangeResponse first = next(*stream);
-  ASSERT_EQ(first.kvs_size(), 10);
-  EXPECT_EQ(first.kvs(0).key(), "k09");
-  EXPECT_EQ(first.kvs(9).key(), "k00");
-  const pb::RangeResponse last = next(*stream);
-  ASSERT_TRUE(stream->is_done());
-  ASSERT_EQ(last.kvs_size(), 2);
-  EXPECT_EQ(last.kvs(0).key(), "k11");
-  EXPECT_EQ(last.count(), 12);
-  request.set_keys_only(true);
-  stream = open(request);
-  const pb::RangeResponse keys = next(*stream);
-  EXPECT_EQ(keys.kvs(0).key(), "k09");
-  EXPECT_EQ(keys.kvs(0).value(), "");
+TEST_F(RangeStreamTest, EndsWithThePermission) {  // RS-08
+  for (int i = 0; i < 12; ++i) w.put(fmt::format("k{:02}", i), "v");
+  FakeAccess access;
+  RangeStream stream(w.member, access, {}, {.key = "k", .range_end = "l"}, limits::kOwnRequest, {});
+  EXPECT_EQ(next(stream).kvs_size(), 10);
+  access.forbidden = "k10";
+  EXPECT_EQ(stream.next().status(), error(EtcdError::permission_denied));
 }
 
 TEST_F(RangeStreamTest, Refusals) {  // RS-02
   absl::Status status;
   pb::RangeRequest request = all_keys();
   request.set_sort_order(pb::RangeRequest::DESCEND);
+  EXPECT_EQ(open(request, &status), nullptr);
+  EXPECT_TRUE(is(status, EtcdError::range_stream_custom_sort));
+  request = all_keys();
+  request.set_sort_target(pb::RangeRequest::CREATE);
   EXPECT_EQ(open(request, &status), nullptr);
   EXPECT_TRUE(is(status, EtcdError::range_stream_custom_sort));
   request = all_keys();

@@ -303,6 +303,21 @@ TEST_F(V3ServerTest, PhysicalCompactionWaitsAndCommits) {  // KV-29, KV-31
   EXPECT_EQ(reply.get().value().header().revision(), 2);
 }
 
+TEST_F(V3ServerTest, AnInterruptedPhysicalCompactionFails) {  // KV-29
+  auto barrier = std::make_shared<FakeBarrier>();
+  barrier->is_abandoned = true;
+  w.proposer.next = std::make_unique<apply::Result>();
+  w.proposer.next->compaction = barrier;
+  pb::CompactionRequest request;
+  request.set_physical(true);
+  Reply<pb::CompactionResponse> reply;
+  v3.compact(w.context(), request, request.SerializeAsString(), reply.done());
+  w.world.run_ready();
+  barrier->open();
+  w.world.run_ready();
+  EXPECT_TRUE(absl::IsUnavailable(reply.get().status()));
+}
+
 TEST_F(V3ServerTest, CompactedErrorAlsoWaitsForTheBarrier) {  // KV-29
   auto barrier = std::make_shared<FakeBarrier>();
   w.proposer.next = std::make_unique<apply::Result>();

@@ -186,7 +186,10 @@ class FakeBarrier : public apply::CompactionBarrier {
     done_ = std::move(done);
   }
   bool awaited() const { return static_cast<bool>(done_); }
+  bool is_finished() const override { return !is_abandoned; }
   void open() { executor_->post(std::move(done_)); }
+
+  bool is_abandoned = false;
 
  private:
   env::Executor* executor_ = nullptr;
@@ -328,6 +331,14 @@ class FakeReader : public consensus::LinearizableReader {
   absl::Status reply;
 };
 
+class SeededNumbers final : public env::RandomSource {
+ public:
+  uint64_t next() override { return Random(++calls_).next(); }
+
+ private:
+  std::atomic<uint64_t> calls_ = 0;
+};
+
 struct V3World {
   V3World()
       : backend(backend::make_memory_engine(std::make_shared<backend::MemoryImage>()), {},
@@ -358,7 +369,7 @@ struct V3World {
   auth::AllowAll access;
   SeededSecrets secrets;
   auth::Passwords passwords{{&world.background}, secrets, auth::kMinBcryptCost};
-  consensus::RequestIdGenerator ids{MemberId(0xabc), 1'000'000'000};
+  SeededNumbers random;
   FakeMember member;
   FakeProposer proposer{member};
   FakeReader reader;

@@ -1,6 +1,10 @@
 // Tests the checks of requests before they are proposed.
 #include "api/checks.h"
 
+#include <array>
+#include <format>
+#include <ranges>
+
 #include "base/errors.h"
 #include "test/state/api/parse_text.h"
 
@@ -49,7 +53,8 @@ TEST(Checks, RangeStream) {
   EXPECT_EQ(sorted.code(), absl::StatusCode::kUnimplemented);
   request.set_sort_order(pb::RangeRequest::NONE);
   request.set_sort_target(pb::RangeRequest::MOD);
-  EXPECT_EQ(text_of(check_range_stream_request(view_of(request))), "");
+  EXPECT_EQ(check_range_stream_request(view_of(request)), sorted);
+  request.clear_sort_target();
   request.set_min_mod_revision(1);
   EXPECT_EQ(text_of(check_range_stream_request(view_of(request))), "RangeStream does not support revision filters");
 }
@@ -77,6 +82,50 @@ TEST(Checks, TxnFields) {
   EXPECT_EQ(check("failure { request_range { key: 'a' sort_order: 7 } }"), "etcdserver: invalid sort option");
   EXPECT_EQ(check("failure { request_txn { success { request_delete_range { } } } }"), kEmptyKey);
   EXPECT_EQ(check("success { }"), "etcdserver: key not found");
+}
+
+// TXN-06
+TEST(Checks, ComparesMustMeanWhatTheySay) {
+  EXPECT_EQ(check("compare { key: 'a' target: MOD mod_revision: 5 }"), "");
+  EXPECT_EQ(check("compare { key: 'a' target: MOD version: 0 }"), "");
+  EXPECT_TRUE(check("compare { key: 'a' mod_revision: 5 }").contains("its target, which is VERSION"));
+  EXPECT_TRUE(
+      check("failure { request_txn { compare { key: 'a' target: LEASE value: 'v' } } }").contains("its target"));
+  EXPECT_TRUE(check("compare { key: 'a' result: 4 }").contains("unknown"));
+  EXPECT_TRUE(check("compare { key: 'a' target: 5 }").contains("unknown"));
+}
+
+// TXN-03, TXN-04
+TEST(Checks, APutMayBeDeletedOnlyUnderContradictoryConditions) {
+  const std::string put = "{ request_put { key: 'k' } } ", erase = "{ request_delete_range { key: 'k' } } ";
+  const std::string clear = "{ request_delete_range { key: 'a' range_end: '\\0' } } ";
+  EXPECT_EQ(check("success " + clear + "success " + put), "");
+  EXPECT_EQ(check("success " + put + "success " + clear), kDuplicate);
+  EXPECT_EQ(check("success " + put + "failure " + clear), "");
+  const auto siblings = [&](const std::string& first, const std::string& second) {
+    return check("success { request_txn { " + first + put + "} } success { request_txn { " + second + erase + "} }");
+  };
+  EXPECT_EQ(siblings("success ", "success "), kDuplicate);
+  EXPECT_EQ(siblings("compare { key: 'a' } success ", "compare { key: 'a' } failure "), "");
+  EXPECT_EQ(siblings("compare { key: 'a' } success ", "compare { key: 'b' } failure "), kDuplicate);
+  // Against all versions that the key might have.
+  const auto holds = [](int result, int version, int operand) {
+    return std::array{version == operand, version > operand, version < operand, version != operand}[result];
+  };
+  for (int first = 0; first < 12; ++first) {
+    for (int second = 0; second < 12; ++second) {
+      const auto text = [](int of) {
+        return std::format("compare {{ key: 'a' result: {} version: {} }} success ", of % 4, 2 + of / 4 * 2);
+      };
+      const bool may_both_hold = std::ranges::any_of(std::views::iota(0, 9), [&](int version) {
+        return holds(first % 4, version, 2 + first / 4 * 2) && holds(second % 4, version, 2 + second / 4 * 2);
+      });
+      EXPECT_EQ(siblings(text(first), text(second)), may_both_hold ? kDuplicate : "") << text(first) << text(second);
+    }
+  }
+  std::string wide;
+  for (int i = 0; i < 1100; ++i) wide += std::format("success {{ request_put {{ key: 'k{}' }} }} failure ", i) + clear;
+  EXPECT_EQ(check(wide, 2000), kTooMany);
 }
 
 // TXN-01, ERR-05

@@ -99,20 +99,22 @@ class QuotaOf : public ApplyTest {
 };
 
 // PUT-13, PUT-14, TRP-02
-TEST_F(QuotaOf, WriteOverQuotaIsAppliedButReturnsAnError) {
+TEST_F(QuotaOf, WriteOverQuotaSucceedsAndAsksForTheAlarm) {
   fill();
   const int64_t before = revision();
-  expect("put { key: 'big' value: '" + std::string(5000, 'v') + "' }", kNoSpace);
+  const auto exceeds_quota = [&](const std::string& request, bool has_waiter = true) {
+    const auto result = submit(parse(request), has_waiter);
+    return result != nullptr && result->status.ok() && result->exceeds_quota;
+  };
+  EXPECT_TRUE(exceeds_quota("put { key: 'big' value: '" + std::string(5000, 'v') + "' }"));
   EXPECT_EQ(revision(), before + 1);
   EXPECT_NE(get("big"), "(none)");
   // All members act upon it, waiter or not.
-  auto result =
-      submit(parse("txn { success { request_put { key: 'c' value: '" + std::string(5000, 'v') + "' } } }"), false);
-  ASSERT_NE(result, nullptr);
-  EXPECT_TRUE(is(result->status, EtcdError::no_space));
+  EXPECT_TRUE(
+      exceeds_quota("txn { success { request_put { key: 'c' value: '" + std::string(5000, 'v') + "' } } }", false));
   EXPECT_NE(get("c"), "(none)");
   commit();
-  expect("lease_grant { ID: 7 TTL: 60 }", kNoSpace);
+  EXPECT_TRUE(exceeds_quota("lease_grant { ID: 7 TTL: 60 }"));
   EXPECT_TRUE(machine->leases().contains(LeaseId(7)));
   // Its own error goes before.
   expect("put { key: 'd' lease: 99 }", "etcdserver: requested lease not found");

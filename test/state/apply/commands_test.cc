@@ -92,8 +92,7 @@ TEST_F(Commands, RangeOptions) {
       {"sort_target: MOD sort_order: ASCEND limit: 2", "c=x b=z #3+"},
       {"sort_target: CREATE sort_order: DESCEND", "a=y b=z c=x #3"},
       {"sort_target: VALUE sort_order: ASCEND keys_only: true", "c a b #3"},
-      // No order: the first limit + 1 keys, and those sorted.
-      {"sort_target: MOD limit: 1", "b=z #3+"},
+      {"sort_target: MOD limit: 1", "c=x #3+"},
       {"sort_target: VERSION", "a=y b=z c=x #3"},
       {"min_mod_revision: 3", "a=y b=z #3"},
       {"max_mod_revision: 3", "b=z c=x #3"},
@@ -105,9 +104,8 @@ TEST_F(Commands, RangeOptions) {
       {"revision: 5", "etcdserver: mvcc: required revision is a future revision"},
   };
   for (const auto& [options, reply] : table) EXPECT_EQ(keys(options), reply) << options;
-  // The index knows no leases.
   expect("range { key: 'c' keys_only: true }",
-         "header { revision: 4 } kvs { key: \"c\" create_revision: 2 mod_revision: 2 version: 1 } count: 1");
+         "header { revision: 4 } kvs { key: \"c\" create_revision: 2 mod_revision: 2 version: 1 lease: 7 } count: 1");
   expect("range { key: 'c' keys_only: true sort_target: VALUE }",
          "header { revision: 4 } kvs { key: \"c\" create_revision: 2 mod_revision: 2 version: 1 lease: 7 } "
          "count: 1");

@@ -188,8 +188,8 @@ TEST_F(Txns, ReadOnlyTransactions) {
     const char* text;
     bool read_only, serializable;
   } table[] = {
-      {"", true, true},
-      {"compare { key: 'a' }", true, true},
+      {"", true, false},
+      {"compare { key: 'a' }", true, false},
       {"success { request_range { key: 'a' serializable: true } }", true, true},
       {"success { request_range { key: 'a' serializable: true } } failure { request_range { key: 'a' } }", true, false},
       {"failure { request_put { key: 'a' } }", false, false},

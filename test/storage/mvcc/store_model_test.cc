@@ -200,7 +200,6 @@ class Model : public StoreWorld {
       for (size_t k = 0; k < keys->pairs.size(); ++k) {
         KeyValue wanted = expected[k];
         wanted.value.clear();
-        wanted.lease = LeaseId(0);
         EXPECT_EQ(keys->pairs[k], wanted);
       }
     }

@@ -72,17 +72,19 @@ TEST_F(StoreTest, LimitAndCount) {  // KV-04, KV-05, TRP-05
   EXPECT_EQ(text("a", "", {.kind = RangeKind::count_only}), "#1@5");
 }
 
-TEST_F(StoreTest, KeysOnlyComesFromTheIndex) {  // KV-07, TRP-06, VD-19
+TEST_F(StoreTest, KeysOnlyHasLeasesButNoValues) {  // KV-07, TRP-06, VD-19
   put("a", "v", 7);
   put("b", "w", 8);
   put("b", "w", 8);
   ReadTxn txn = store->read();
   auto result = txn.range("a", "c", {.kind = RangeKind::keys_only});
   ASSERT_EQ(result->pairs.size(), 2u);
-  EXPECT_EQ(result->pairs[1],
-            (KeyValue{.key = "b", .create_revision = Revision(3), .mod_revision = Revision(4), .version = 2}));
-  EXPECT_EQ(result->pairs[0].lease, LeaseId(0));
-  EXPECT_EQ(text("a", "", {.kind = RangeKind::keys_only}), "a=(2,2,1) #1@4");
+  EXPECT_EQ(
+      result->pairs[1],
+      (KeyValue{
+          .key = "b", .create_revision = Revision(3), .mod_revision = Revision(4), .version = 2, .lease = LeaseId(8)}));
+  EXPECT_EQ(txn.range("a", "", {.kind = RangeKind::keys_only})->pairs.at(0).lease, LeaseId(7));
+  EXPECT_EQ(txn.range("a", "", {.kind = RangeKind::indexed})->pairs.at(0).lease, kSomeLease);
 }
 
 TEST_F(StoreTest, ReadsInThePast) {  // KV-08, KV-09
