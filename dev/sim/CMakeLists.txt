@@ -30,7 +30,7 @@ holdfast_library(sim_world
 # Simulated machines that run complete members.
 holdfast_library(sim
   SOURCES administrator.cc auto_operator.cc check_failed.cc cluster_run.cc data_copies.cc engine_simulation.cc history_file.cc knobs.cc
-          kv_client.cc lease_simulation.cc library_client.cc machine.cc nemesis.cc nemesis_disks.cc peer_traffic.cc
+          kv_client.cc lease_simulation.cc library_client.cc lock_workload.cc machine.cc nemesis.cc nemesis_disks.cc peer_traffic.cc
           rights.cc simulated_backup.cc simulation.cc slow_reading.cc restore_run.cc swarm.cc watch_clients.cc workload.cc
   DEPENDS sim_lmdb sim_world sim_disk base env raft auth membership wal backend mvcc api apply client startup consensus server backup member proto
   PACKAGES absl::status absl::statusor absl::strings)

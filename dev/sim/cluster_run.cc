@@ -52,6 +52,7 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
                                if (auto_operator_) auto_operator_->on_step(raft);
                                if (knobs_.config.learner_serves_clients && !raft.tracker().config.learners.empty())
                                  report_.features.set(Feature::learners);
+                               check_voters(raft);
                                on_step(raft);
                              },
                              /*ends_after_loss=*/!knobs_.config.is_auto()};
@@ -75,6 +76,15 @@ Machine* ClusterRun::find_url(const std::string& url) {
   for (const auto& machine : machines_)
     if (machine->peer_url() == url || machine->alias_url() == url) return machine.get();
   return nullptr;
+}
+
+// Majorities overlap only if the configurations differ by one change. Raft doesn't campaign before it has applied the
+// committed ones.
+void ClusterRun::check_voters(const raft::Raft& raft) {
+  if (raft.lead() != raft::kNone || !raft.tracker().config.voters.contains(raft.id())) return;
+  const auto uncommitted = raft.log().entries(raft.log().committed() + 1, UINT64_MAX);
+  if (uncommitted.ok() && std::ranges::count(*uncommitted, raft::EntryType::conf_change, &raft::Entry::type) > 1)
+    violate(fmt::format("{:x} may campaign with voters that are two changes old", raft.id().value));
 }
 
 bool ClusterRun::last_voter_is_stranded() const {

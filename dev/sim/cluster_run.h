@@ -90,6 +90,7 @@ class ClusterRun {
   Machine* find(MemberId id);
   Machine* find_url(const std::string& url);
   // The last voter may have lost power before persisting that it is the only one. No leader can tell it (docs/auto.md).
+  void check_voters(const raft::Raft& raft);
   bool last_voter_is_stranded() const;
   bool quorum_needs_lost_voter() const;
   void report_coverage();

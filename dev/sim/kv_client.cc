@@ -162,6 +162,9 @@ pb::RangeRequest range_request(const KvOp& op) {
   request.set_revision(op.revision);
   request.set_serializable(op.serializable);
   if (op.descending) request.set_sort_order(pb::RangeRequest::DESCEND);
+  // RangeRequest has the targets of Compare, after KEY. Ascending order needn't be named.
+  if (op.sort_by) request.set_sort_target(static_cast<pb::RangeRequest::SortTarget>(static_cast<int>(*op.sort_by) + 1));
+  if (op.sort_by && !op.descending && op.limit % 3 == 0) request.set_sort_order(pb::RangeRequest::ASCEND);
   // Every key passes this filter, but the server then sorts the range instead of reading it backwards.
   if (op.descending && op.limit % 2 == 1) request.set_min_create_revision(1);
   return request;
@@ -245,8 +248,8 @@ Outcome outcome_of(const KvOp& op, const absl::Status& status) {
   if (is(status, EtcdError::future_rev)) return Outcome::future_revision;
   for (const EtcdError refusal :
        {EtcdError::too_many_requests, EtcdError::request_too_large, EtcdError::lease_not_found,
-        EtcdError::not_supported_for_learner, EtcdError::permission_denied, EtcdError::auth_failed,
-        EtcdError::auth_old_revision, EtcdError::invalid_auth_token, EtcdError::user_empty})
+        EtcdError::not_supported_for_learner, EtcdError::duplicate_key, EtcdError::permission_denied,
+        EtcdError::auth_failed, EtcdError::auth_old_revision, EtcdError::invalid_auth_token, EtcdError::user_empty})
     if (is(status, refusal)) return Outcome::refused;
   return op.writes() || op.kind == KvKind::compact ? Outcome::unknown : Outcome::refused;
 }

@@ -71,16 +71,19 @@ KvResult KvModel::read(const KvOp& op, int64_t revision) const {
   const auto end = range_end(op);
   for (auto it = keys_.lower_bound(op.key); it != end; ++it) {
     const Version* version = live_at(it->second, revision);
-    if (version == nullptr) continue;
-    ++result.count;
-    if (op.limit > 0 && result.count > op.limit && !op.descending) {
-      result.more = true;
-    } else {
-      result.pairs.push_back(pair_of(it->first, *version));
-    }
+    if (version != nullptr) result.pairs.push_back(pair_of(it->first, *version));
   }
-  if (!op.descending) return result;
-  std::ranges::reverse(result.pairs);
+  result.count = std::ssize(result.pairs);
+  const auto rank = [&op](const KvPair& pair) -> std::pair<int64_t, std::string_view> {
+    if (op.sort_by == KvCompare::Target::version) return {pair.version, {}};
+    if (op.sort_by == KvCompare::Target::create) return {pair.create_revision, {}};
+    if (op.sort_by == KvCompare::Target::mod) return {pair.mod_revision, {}};
+    return {0, op.sort_by ? pair.value : pair.key};
+  };
+  if (op.descending)
+    std::ranges::stable_sort(result.pairs, std::greater(), rank);
+  else if (op.sort_by)
+    std::ranges::stable_sort(result.pairs, {}, rank);
   result.more = op.limit > 0 && result.count > op.limit;
   if (result.more) result.pairs.resize(static_cast<size_t>(op.limit));
   return result;
@@ -263,6 +266,8 @@ KvModel KvModel::deserialize(std::string_view bytes) {
 }
 
 namespace {
+constexpr const char* kTargets[] = {"version", "create", "mod", "value"};
+
 std::string short_text(std::string_view s) {
   if (s == std::string_view("\0", 1)) return "\\0";
   return s.size() <= 24 ? std::string(s) : fmt::format("{}...({})", s.substr(0, 16), s.size());
@@ -272,6 +277,7 @@ std::string describe_range(const KvOp& op) {
   if (!op.end.empty()) text += ".." + short_text(op.end);
   if (op.revision != 0) text += fmt::format("@{}", op.revision);
   if (op.limit != 0) text += fmt::format(" limit {}", op.limit);
+  if (op.sort_by) text += fmt::format(" by {}", kTargets[static_cast<int>(*op.sort_by)]);
   if (op.descending) text += " descending";
   if (op.serializable) text += " serializable";
   return text;
@@ -292,7 +298,6 @@ std::string describe(const KvOp& op) {
       break;
   }
   std::string text = "txn if";
-  static constexpr const char* kTargets[] = {"version", "create", "mod", "value"};
   static constexpr const char* kSigns[] = {"==", ">", "<", "!="};
   for (const KvCompare& c : op.compares)
     text += fmt::format(" {}({}){}{}", kTargets[static_cast<int>(c.target)], short_text(c.key),

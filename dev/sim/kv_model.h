@@ -49,7 +49,8 @@ struct KvOp {
   std::vector<KvCompare> compares;  // txn
   std::vector<KvOp> then_ops;
   std::vector<KvOp> else_ops;
-  bool descending = false;  // range: in descending order of the keys
+  bool descending = false;                   // range
+  std::optional<KvCompare::Target> sort_by;  // range: instead of the key, which then decides ties
 
   bool operator==(const KvOp&) const = default;
   // Returns true if the operation may change the store.

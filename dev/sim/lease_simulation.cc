@@ -11,6 +11,7 @@
 #include "mvcc/store.h"
 #include "rpc.pb.h"
 #include "sim/cluster_run.h"
+#include "sim/lock_workload.h"
 
 namespace holdfast::sim {
 
@@ -86,7 +87,7 @@ void LeaseWorkload::hang_key(Client& client) {
 }
 
 void LeaseWorkload::next(Client& client) {
-  const int64_t ttl = client.lease.renewals.back().ttl_seconds;
+  const int64_t ttl = client.lease.renewals.front().ttl_seconds;
   const bool renews = !stopped_ && client.renewals_left > 0 && random_.chance(3, 4);
   // Sometimes after the lease has expired, on purpose.
   const int64_t wait = random_.between(10'000'000, renews ? ttl * 1'100'000'000 : 1'000'000'000);
@@ -138,18 +139,29 @@ void LeaseWorkload::keep_alive(Client& client) {
        [this, &client, asked](const Response& response) {
          if (!response.ok()) return next(client);
          const int64_t ttl = decode<pb::LeaseKeepAliveResponse>(*response).ttl();
-         if (ttl == 0) {
-           // An isolated leader may say this wrongly, as in etcd. A linearizable read through any member decides.
-           client.machine = random_.below(machines_.size());
-           return look(client);
-         }
+         if (ttl == 0) return lease_is_gone(client);
          ++counts_.kept_alive;
          client.lease.renewals.push_back({asked, scheduler_.now(), ttl});
          next(client);
        });
 }
 
+void LeaseWorkload::ask_time_to_live(Client& client) {
+  pb::LeaseTimeToLiveRequest request;
+  request.set_id(client.lease.id);
+  send(client, encode(request), [this, &client, asked = scheduler_.now()](const Response& response) {
+    if (!response.ok()) return next(client);
+    const auto info = decode<pb::LeaseTimeToLiveResponse>(*response);
+    if (info.grantedttl() == 0) return lease_is_gone(client);
+    // The remaining time is a promise too, except for a new leader's extension.
+    if (info.ttl() > 0)
+      client.lease.renewals.push_back({asked, scheduler_.now(), std::min(info.ttl(), info.grantedttl())});
+    next(client);
+  });
+}
+
 void LeaseWorkload::look(Client& client) {
+  if (random_.chance(1, 3)) return ask_time_to_live(client);
   pb::RangeRequest range;
   range.set_key(client.key);
   range.set_count_only(true);
@@ -222,13 +234,20 @@ class LeaseSimulation final : public ClusterRun {
   explicit LeaseSimulation(const SimOptions& options);
 
  private:
-  void start_clients() override { workload_->start(); }
-  void stop_clients() override { workload_->stop(); }
+  void start_clients() override {
+    workload_->start();
+    locks_->start();
+  }
+  void stop_clients() override {
+    workload_->stop();
+    locks_->stop();
+  }
   void converge() override;
   void judge() override;
   void report_clients(SimReport& report) override;
 
   std::unique_ptr<LeaseWorkload> workload_;
+  std::unique_ptr<LockWorkload> locks_;
 };
 
 Knobs lease_knobs(Random& random, const SimOptions& options) {
@@ -241,6 +260,8 @@ Knobs lease_knobs(Random& random, const SimOptions& options) {
 
 LeaseSimulation::LeaseSimulation(const SimOptions& options) : ClusterRun(options, lease_knobs) {
   workload_ = std::make_unique<LeaseWorkload>(scheduler_, machines_, knobs_.clients);
+  locks_ = std::make_unique<LockWorkload>(scheduler_, machines_, knobs_.clients,
+                                          [this](std::string what) { violate(std::move(what)); });
   add_nemesis();
 }
 
@@ -278,6 +299,7 @@ void LeaseSimulation::report_clients(SimReport& report) {
   report.acknowledged = workload_->counts().acknowledged;
   scheduler_.note(workload_->counts().kept_alive);
   scheduler_.note(workload_->counts().ended);
+  scheduler_.note(locks_->acquisitions());
 }
 
 }  // namespace

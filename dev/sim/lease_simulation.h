@@ -1,7 +1,7 @@
 // Runs one simulation of clients with leases. It works like simulate(), but checks that no lease expires early despite
 // faults and changes of leader (LEA-08, LEA-13, TRP-25, TRP-27), and that all leases expire after healing. Clocks have
 // no faults, because a TTL depends on them. LeaseWorkload simulates the clients, which grant leases, renew them and
-// wait for them to expire.
+// wait for them to expire. Any response that denies a lease counts as its end. Other clients compete for a lock.
 #pragma once
 
 #include <cstdint>
@@ -69,6 +69,7 @@ class LeaseWorkload {
   void keep_alive(Client& client);
   void start_keeper(Client& client);
   void look(Client& client);
+  void ask_time_to_live(Client& client);
   void lease_is_gone(Client& client);
   void send(Client& client, EncodedRequest request, Responded done);
   void finish(Call& call, const Response& response);

@@ -296,6 +296,7 @@ KvOp Workload::draw_range(bool in_txn) {
   }
   if (random_.chance(1, 3)) op.limit = random_.between(1, 5);
   op.descending = random_.chance(1, 6);
+  if (random_.chance(1, 5)) op.sort_by = static_cast<KvCompare::Target>(random_.below(4));
   if (in_txn) return op;
   op.serializable = random_.chance(1, 4);
   // Usually a revision that exists.
@@ -371,15 +372,13 @@ KvOp Workload::draw_txn() {
       ops.push_back(std::move(child));
     }
     if (!strikes(knobs_.replacing_txn_ppm)) return;
-    // etcd doesn't notice that a range without an end overlaps a put. So one revision may change a key twice.
+    // A range without an end may overlap a later put. So one revision may change a key twice.
     KvOp erase = draw_delete();
     erase.end.assign(1, '\0');
-    ops.insert(ops.begin() + random_.between(0, std::ssize(ops)), std::move(erase));
+    ops.insert(ops.begin(), std::move(erase));
   };
   fill(op.then_ops);
   fill(op.else_ops);
-  // Avoids transactions without operations: etcd serves them from local state, which may be stale.
-  if (op.then_ops.empty() && op.else_ops.empty()) op.then_ops.push_back(draw_range(true));
   return op;
 }
 
@@ -446,7 +445,7 @@ bool Workload::draw_lease_request(Request& request) {
 Workload::Request Workload::draw_request(const Client& client) {
   Request request;
   if (client.behavior.reader) {
-    request.op = draw_range(false);
+    request.op = random_.chance(1, 8) ? KvOp{.kind = KvKind::txn, .compares = {draw_compare()}} : draw_range(false);
     return request;
   }
   const uint32_t others = knobs_.puts + knobs_.ranges + knobs_.deletes + knobs_.txns + knobs_.compactions;
