@@ -13,7 +13,7 @@ holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates cer
                    OPTIONS PARTS core)
 holdfast_e2e_tests(abandoned_requests auto quotas tls_reload OPTIONS PARTS core threads)
 holdfast_e2e_tests(identity OPTIONS PARTS optimized coverage threads)
-holdfast_e2e_tests(access compression footprint learner scripts wal_corruption OPTIONS PARTS core)
+holdfast_e2e_tests(access compression footprint intended_differences learner scripts wal_corruption OPTIONS PARTS core)
 holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
 holdfast_e2e_tests(upgrade OPTIONS PARTS upgrade ENVIRONMENT HOLDFAST_PREVIOUS=${PROJECT_SOURCE_DIR}/build/previous/bin/holdfast)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")

@@ -1,4 +1,5 @@
-"""Sends the same random requests to holdfast and to Debian's etcd. All responses, errors and hashes must be equal.
+"""Sends the same random requests to holdfast and to Debian's etcd. All responses, errors and hashes must be equal,
+except for those in intended_differences_test.py.
 KV-02 KV-04 KV-05 KV-08 KV-10 KV-11 KV-12 KV-20 KV-21 KV-22 KV-23 KV-24 KV-26 KV-27 KV-29 TXN-01 TXN-03 TXN-05 TXN-06
 TXN-08 TXN-09 TXN-10 TXN-12 MNT-07 ERR-01 ERR-02 ERR-05 ERR-06 ERR-09 ERR-10 ERR-12 ERR-13"""
 import random
@@ -11,10 +12,23 @@ KEYS = [f"k{i}".encode() for i in range(9)]
 OPEN_END = b"\0"
 
 
+def deletes_a_put_unnoticed(txn):
+    """True if a delete that is nested or has no end follows a put of one of its keys (TXN-04)."""
+    def walk(operations, puts, is_nested):
+        for operation in operations:
+            key, end = operation.request_delete_range.key, operation.request_delete_range.range_end
+            if key and (is_nested or end == OPEN_END) and any(put == key or key < put and (end == OPEN_END or put < end) for put in puts):
+                return True
+            puts.append(operation.request_put.key)
+            if walk([*operation.request_txn.success, *operation.request_txn.failure], puts, True):
+                return True
+        return False
+    return walk(txn.success, [], False) or walk(txn.failure, [], False)
+
+
 class Requests:
-    """Random requests over a few keys, so that they affect each other. Leaves out known differences of etcd 3.4:
-    since 3.7, keys_only returns no leases, and 3.4 panics if a put keeps the value of a key that was deleted in the
-    same txn."""
+    """Random requests over a few keys, so that they affect each other. Leaves out the intended differences, and puts that keep
+    the value of a key that was deleted in the same txn, at which etcd 3.4 panics."""
 
     def __init__(self, seed):
         self.random = random.Random(seed)
@@ -50,7 +64,7 @@ class Requests:
 
     def range(self):
         request = rpc.pb.RangeRequest(key=self.key(), range_end=self.random.choice([OPEN_END, self.end()]),
-                                      serializable=self.some(.2), count_only=self.some(.1))
+                                      serializable=self.some(.2), count_only=self.some(.1), keys_only=self.some(.2))
         if self.some(.3):
             request.revision = self.near()
         if self.some(.3):
@@ -59,6 +73,7 @@ class Requests:
             request.sort_order = self.random.randint(0, 2)
         if self.some(.4):
             request.sort_target = self.random.randint(0, 4)
+            request.sort_order = request.sort_order or 1  # KV-11
         for field in ("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision"):
             if self.some(.15):
                 setattr(request, field, self.near())
@@ -69,7 +84,7 @@ class Requests:
                                  target=self.random.randint(0, 4))
         number = self.random.choice([0, 1, 2, self.near()])
         fields = ["version", "create_revision", "mod_revision", "value", "lease"]
-        field = fields[request.target] if self.some(.95) else self.random.choice(fields)
+        field = fields[request.target]
         setattr(request, field, f"v{self.random.randrange(20)}".encode() if field == "value" else number)
         return request
 
@@ -98,7 +113,7 @@ class Requests:
         if what < 60:
             return "Range", self.range()
         if what < 90:
-            return "Txn", self.txn()
+            return "Txn", next(txn for txn in iter(self.txn, None) if not deletes_a_put_unnoticed(txn))
         if what < 95:
             return "LeaseGrant", rpc.pb.LeaseGrantRequest(ID=self.random.randint(1, 4), TTL=10000)
         if what < 97:
@@ -166,8 +181,8 @@ class BesideEtcd(unittest.TestCase):
                 ("Txn", pb.TxnRequest(compare=[pb.Compare()])), ("Txn", pb.TxnRequest(success=[pb.RequestOp()])),
                 ("Txn", pb.TxnRequest(success=[put, put])), ("Txn", pb.TxnRequest(success=[put, delete(b"a")])),
                 ("Txn", pb.TxnRequest(success=[put, delete(b"A", b"b")])),
-                ("Txn", pb.TxnRequest(success=[put, delete(b"A", b"\0")])),
-                ("Txn", pb.TxnRequest(success=[put, delete(b"a", b"\0")])),
+                ("Txn", pb.TxnRequest(success=[delete(b"A", b"\0"), put])),
+                ("Txn", pb.TxnRequest(success=[delete(b"a", b"\0"), put])),
                 ("Txn", pb.TxnRequest(success=[put], failure=[put])),
                 ("Txn", pb.TxnRequest(success=[nested(success=[put], failure=[put])])),
                 ("Txn", pb.TxnRequest(success=[nested(success=[put]), put])),

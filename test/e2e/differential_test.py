@@ -390,7 +390,6 @@ class Differential(unittest.TestCase):
         if VERSION < (3, 7, 4):
             harness_wait(lambda: ours.has_said('oldest member","version":"3.7.4"'), 60, ours.log)
         harness_wait(lambda: '"etcdcluster":"3.7.0"' in ours.version_json(), 60, ours.log)
-        self.must(ours, "Alarm", action="ACTIVATE", memberID=1, alarm=7)
         findings = subprocess.run([f"{harness.PROGRAMS}/holdfastctl", f"--endpoints={ours.url}", "doctor", "-w", "json"],
                                   capture_output=True).stdout
         self.assertFalse({"old-etcd", "different-data"} & {finding["id"] for finding in json.loads(findings)["findings"]})
