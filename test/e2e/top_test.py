@@ -44,7 +44,7 @@ class Top(MonitorCase):
                             'holdfast_prefix_requests_total{kind="read",prefix="/app/config/"} 2',
                             'holdfast_prefix_requests_total{kind="write",prefix="/app/config/"} 1',
                             'holdfast_prefix_errors_total{prefix="/app/config/"} 1',
-                            r'holdfast_prefix_errors_total{prefix="\\xff\\\"\\n\\x1b/"} 0',
+                            r'holdfast_prefix_errors_total{prefix="\\xff\\x22\\x0a\\x1b/"} 0',
                             'holdfast_prefix_leases{prefix="/app/jobs/"} 1',
                             'holdfast_prefix_watchers{prefix="/app/config/"} 1',
                             'holdfast_client_watchers{client="127.0.0.3"} 1',

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "base/check.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "base/url.h"
 #include "grpc/grpc_wire.h"
@@ -61,6 +62,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   CHECK(holdfast::decode_base64(holdfast::encode_base64(bytes)) == bytes);
   (void)holdfast::decode_base64(bytes);
   (void)holdfast::go_quote(bytes);
+  (void)holdfast::parse_printed(bytes);
+  CHECK(holdfast::parse_printed(holdfast::quote_text(bytes)) == bytes);
+  CHECK(holdfast::parse_printed(holdfast::printable_text(bytes)) == bytes);
   (void)holdfast::grpc::is_grpc_content_type(bytes);
   (void)holdfast::grpc::grpc_code(bytes);
   if (auto timeout = holdfast::grpc::parse_grpc_timeout(bytes); timeout.ok()) {

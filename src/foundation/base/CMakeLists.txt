@@ -1,5 +1,5 @@
 holdfast_library(base
-  SOURCES check.cc crc32c.cc decode_text.cc errors.cc invariants.cc log.cc pieces.cc quantities.cc random.cc
+  SOURCES check.cc crc32c.cc decode_text.cc errors.cc invariants.cc log.cc pieces.cc quantities.cc quoting.cc random.cc
           shared_bytes.cc text.cc thresholds.cc url.cc wire.cc
   PACKAGES absl::function_ref absl::status absl::statusor absl::strings absl::time)
 # Binaries that survive a failed CHECK define check_failed() themselves.

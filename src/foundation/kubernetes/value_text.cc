@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_replace.h"
 #include "base/kubernetes_magic.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "base/wire.h"
 #include "fmt/format.h"
@@ -19,19 +20,8 @@ namespace {
 
 constexpr size_t kValueDepthMax = 64, kKindBytesMax = 200;
 
-// `controls` are the control characters that may occur.
-bool is_printable(std::string_view text, std::string_view controls = "") {
-  for (size_t length = 0; !text.empty(); text.remove_prefix(length)) {
-    length = utf8_length(text);
-    const auto c = static_cast<uint8_t>(text[0]);
-    if (length == 0 || c == 0x7f || (c == 0xc2 && static_cast<uint8_t>(text[1]) < 0xa0)) return false;
-    if (c < ' ' && controls.find(text[0]) == std::string_view::npos) return false;
-  }
-  return true;
-}
-
 std::string scalar_text(std::string_view bytes) {
-  return !bytes.empty() && is_printable(bytes) ? std::string(bytes) : go_quote(bytes);
+  return !bytes.empty() && !has_controls(bytes) ? std::string(bytes) : go_quote(bytes);
 }
 
 // Collects lines of the form "name: value", in the style of YAML.
@@ -46,7 +36,7 @@ struct Outline {
     text.append(name).append(name == "-" ? "" : ":").append(value.empty() ? "" : " ").append(value);
   }
   void add_bytes(size_t depth, std::string_view name, std::string_view bytes) {
-    if (!bytes.contains('\n') || !is_printable(bytes, "\n\t")) return add(depth, name, scalar_text(bytes));
+    if (!bytes.contains('\n') || has_controls(bytes, "\n\t")) return add(depth, name, scalar_text(bytes));
     add(depth, name, "|");
     for (size_t end = 0; !bytes.empty() && !is_full(); bytes.remove_prefix(std::min(bytes.size(), end + 1))) {
       end = std::min(bytes.size(), bytes.find('\n'));
@@ -157,7 +147,7 @@ void outline_message(std::string_view bytes, std::string_view message, size_t de
       out.add_bytes(at, scalar_text(field_of(field.bytes, 1).bytes), field_of(field.bytes, 2).bytes);
     } else if (type == "time" || type == "size") {
       out.add(at, name, type == "time" ? time_text(field.bytes) : fmt::format("({} bytes)", field.bytes.size()));
-    } else if (type != "string" && depth < kValueDepthMax && is_message(field.bytes) && !is_printable(field.bytes)) {
+    } else if (type != "string" && depth < kValueDepthMax && is_message(field.bytes) && has_controls(field.bytes)) {
       out.add(at, name);
       outline_message(field.bytes, type, at + 1, out);
       out.ends_with_dash = false;
@@ -266,7 +256,7 @@ bool indent_json(std::string_view text, TypeMeta& type, Outline& out) {
   json::JsonReader(text).object([&](std::string_view name, json::JsonReader& value) {
     return name == "kind" ? value.string(type.kind) : name == "apiVersion" ? value.string(type.version) : value.skip();
   });
-  if (!is_printable(text, "\n\t\r")) return false;
+  if (has_controls(text, "\n\t\r")) return false;
   size_t depth = 0;
   bool is_in_string = false, is_escaped = false, needs_line = false;
   for (const char c : text) {
@@ -303,7 +293,7 @@ std::string_view write_text(std::string_view value, TypeMeta& type, Outline& out
     return "encrypted";
   }
   out.text = absl::StrReplaceAll(absl::string_view(value.data(), value.size()), {{"\r\n", "\n"}});
-  const bool is_text = is_printable(out.text, "\n\t");
+  const bool is_text = !has_controls(out.text, "\n\t");
   if (!is_text) out.text = go_quote(value);
   return is_text ? "text" : "binary";
 }

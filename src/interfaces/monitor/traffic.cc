@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "base/wire.h"
 
@@ -26,11 +27,6 @@ constexpr int kFirstBucketBits = 15;  // of nanoseconds
 constexpr size_t kExampleBytesMax = 80;
 // Of a request. Clients put the key first, and most transactions have a few operations.
 constexpr int kFieldsReadMax = 16;
-
-std::string printable_name(std::string_view name) {
-  const std::string quoted = go_quote(name);
-  return quoted.substr(1, quoted.size() - 2);
-}
 
 uint64_t activity_of(const RequestCounts& counts, const TrafficGauges& gauges) {
   return counts.all() + gauges.watchers + gauges.leases;
@@ -347,8 +343,8 @@ std::vector<Traffic::Row> Traffic::rows_of(const Table& table) {
   std::vector<Row> rows;
   rows.reserve(table.size());
   for (const auto& [name, entry] : table) {
-    rows.push_back({.name = printable_name(name.empty() ? kNoPrefixName : name),
-                    .example = printable_name(entry.example),
+    rows.push_back({.name = printable_text(name.empty() ? kNoPrefixName : name),
+                    .example = printable_text(entry.example),
                     .recent = entry.previous,
                     .total = entry.total,
                     .gauges = entry.gauges});
