@@ -10,6 +10,7 @@
 #include "backup/manifestless_import.h"
 #include "base/errors.h"
 #include "base/quantities.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "cli/table.h"
 #include "fmt/format.h"
@@ -74,14 +75,15 @@ void list_backup(BackupAccess& access, Format format) {
     objects.push_back(fmt::format(
         R"({{"timeline":"{0}","history":"{0}","state":"{1}","parent":{2},"cause":{3},"firstTime":"{4}","lastTime":"{5}",)"
         R"("firstRevision":{6},"lastRevision":{7},"snapshots":{8},"key":"{9}"}})",
-        info.name, state, go_quote(info.parent), go_quote(info.cause), time_text(first.time),
+        info.name, state, json_quote(info.parent), json_quote(info.cause), time_text(first.time),
         time_text(timeline.last_time()), first.revision.value, last_revision, timeline.snapshots.size(), key));
   }
   if (format == Format::json) return fmt::print("[{}]\n", fmt::join(objects, ","));
-  fmt::print("Owner: {}\nKey: {}{}\nRetention: {}\n{}", fmt::join(manifest.owner.peer_urls, ","), key,
+  fmt::print("Owner: {}\nKey: {}{}\nRetention: {}\n{}",
+             escape_controls(fmt::format("{}", fmt::join(manifest.owner.peer_urls, ","))), key,
              access.reader().keys.names.empty() ? " (not given, so this list isn't authenticated)" : "",
              manifest.retention == env::Duration() ? "forever" : go_duration(manifest.retention),
-             text.empty() ? "\nNo timeline can be restored.\n" : text);
+             text.empty() ? "\nNo timeline can be restored.\n" : escape_controls(text, "\n"));
 }
 
 void restore_backup(BackupAccess& access, offline::PointInTimeOptions options) {
@@ -140,7 +142,7 @@ bool BackupAccess::is_time_relative() const { return parse_time_or_age(time_).ok
 
 absl::Status BackupAccess::show_progress(const std::string& step) {
   if (const env::Instant now = console.clock.now(); now - shown_at_ >= std::chrono::seconds(2)) {
-    fmt::print(stderr, "{}\n", step);
+    fmt::print(stderr, "{}\n", escape_controls(step));
     shown_at_ = now;
   }
   return is_interrupted ? absl::CancelledError("interrupted") : absl::OkStatus();
@@ -229,7 +231,7 @@ absl::Status BackupAccess::in_workspace(const std::string& parent,
 std::function<void(const cli::Arguments&)> without_arguments(std::function<void()> run) {
   return [run = std::move(run)](const cli::Arguments& arguments) {
     if (!arguments.empty())
-      refuse_flags(fmt::format("unexpected argument {}; this command has only flags", go_quote(arguments[0])));
+      refuse_flags(fmt::format("unexpected argument {}; this command has only flags", quote_text(arguments[0])));
     run();
   };
 }
@@ -242,6 +244,7 @@ cli::Command backup_command(const std::string& format) {
       .description =
           "Point-in-time recovery: create a data directory or a snapshot file with the state at a time or revision "
           "(default: the latest). The backup isn't changed. The disk needs space for two copies of the database.\n\n"
+          "The users, roles and passwords are the latest in the backup, so that revoked access stays revoked.\n\n"
           "For a multi-member cluster, restore every member with the same --initial-cluster and --new-revision before "
           "you start any of them.",
       .flags = options->access.target_flags(),
@@ -251,6 +254,8 @@ cli::Command backup_command(const std::string& format) {
   restore.flags.emplace_back("data-dir", &options->restore.member.dir.path, "data `DIRECTORY` to create");
   restore.flags.emplace_back("keep-revision", &options->restore.keeps_revision,
                              "don't raise the revision or compact; clients with a cache won't notice the restore");
+  restore.flags.emplace_back("old-users", &options->restore.restores_old_users,
+                             "restore the users, roles and passwords of the restore point, even those revoked later");
   restore.flags.emplace_back(
       "new-revision", &options->restore.new_revision, 0, INT64_MAX / 4,
       "first `REVISION` of the new cluster; the default is one that no earlier restore has used");

@@ -79,11 +79,12 @@ class Restore(BackupCase):
         def check():
             member.start().wait_ready()
             self.assertEqual(member.get("k"), "a secret value")
-            self.assertIn("early", member.etcdctl("user", "list").stdout)
+            self.assertEqual(member.etcdctl("user", "list").stdout, "")
             self.assertIn("77", member.etcdctl("lease", "list").stdout)
             self.assertGreater(member.status()["header"]["revision"], 10**9)
             self.assertIn("compacted", member.etcdctl("get", "k", "--rev=2", check=False).stderr)
-        self.backup("restore", "--to-time", moment, *place)
+        self.assertIn('Users: "early"', self.backup("restore", "--to-time", moment, "--old-users", "--output", self.folder / "old.db"))
+        self.assertIn('Deleted since then: user "early"', self.backup("restore", "--to-time", moment, *place))
         check()
         self.assertIn("not empty", self.backup("restore", "--to-time", moment, *place, status=1))
         self.wait_for_backup(member, histories=2)
@@ -137,6 +138,7 @@ class Restore(BackupCase):
         self.wait_for_backup(member)
         member.put("k", "good")
         moment = now()
+        member.etcdctl("user", "add", "later:x")
         member.put("k", "bad")
         self.wait_for_backup(member)
         member.kill()
@@ -145,8 +147,7 @@ class Restore(BackupCase):
             drill, = self.cluster().members
             drill.flags = [f"--restore-source={self.store}", f"--restore-key-file={self.folder}/key", f"--restore-from-backup={choice}"]
             self.assertEqual(drill.start(state="auto").wait_ready().get("k"), value)
-            if choice != "latest":
-                drill.wait_until_said("auth is disabled in the restored state")
+            self.assertEqual(drill.etcdctl("user", "list").stdout, "later\n")
             revisions.append(drill.status()["header"]["revision"])
         self.assertEqual(revisions, sorted(set(revisions)))
         self.assertEqual(sorted(self.store.rglob("*")), before)

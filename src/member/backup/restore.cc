@@ -270,6 +270,12 @@ absl::StatusOr<Verification> verify_listed(const BackupReader& reader, const Sto
 
 }  // namespace
 
+absl::Status RestoreWorkspace::clear() const {
+  ASSIGN_OR_RETURN(const std::vector<std::string> names, environment.files.list(directory));
+  for (const std::string& name : names) RETURN_IF_ERROR(environment.files.remove_all(directory + "/" + name));
+  return absl::OkStatus();
+}
+
 absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,
                                  const StoredTimeline& timeline, const RestoreTarget& target,
                                  const ReplayOptions& options) {
@@ -279,9 +285,7 @@ absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorksp
     if (snapshot.end.index <= failed_from) continue;
     if (!last_error.ok()) {
       place.environment.logger.warn(fmt::format("{}; trying another snapshot", message(last_error)));
-      env::FileSystem& files = place.environment.files;
-      for (const std::string& name : files.list(place.directory).value_or(std::vector<std::string>()))
-        RETURN_IF_ERROR(files.remove_all(place.directory + "/" + name));
+      RETURN_IF_ERROR(place.clear());
     }
     Replayer replayer(reader, place, timeline, target, options);
     absl::StatusOr<Restored> restored = replayer.run(snapshot);

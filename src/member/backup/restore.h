@@ -31,11 +31,8 @@ struct RestoreWorkspace {
   std::string directory;
 
   std::string database() const { return directory + "/db"; }
+  absl::Status clear() const;  // empties the directory
 };
-
-// For a restore of an earlier state in which auth is off.
-inline constexpr std::string_view kRestoredWithoutAuth =
-    "auth is disabled in the restored state. If it was enabled later, enable it again, or restore a later time";
 
 struct Restored {
   // The state machine that replayed the log. Its close() has been called, but it still holds

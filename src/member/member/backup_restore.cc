@@ -1,6 +1,7 @@
 #include "member/backup_restore.h"
 
 #include "absl/strings/numbers.h"
+#include "backup/cluster_restore.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "base/quantities.h"
@@ -79,12 +80,11 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
               {{"timeline", (*timeline)->info.name}});
 
   RETURN_IF_ERROR(files.create_directories(place_.directory));
-  auto restored =
-      backup::restore({source_.store, repository->keys, std::move(progress)}, place_, **timeline, choice->target);
-  RETURN_IF_ERROR(restored.status());
-  if (!choice->target.is_latest() && !restored->machine->has_auth()) log.warn(backup::kRestoredWithoutAuth);
-  restored->machine.reset();
-  restored_ = restored->restore_point;
+  ASSIGN_OR_RETURN(const backup::RestoredDatabase restored,
+                   backup::restore_for_cluster({source_.store, repository->keys, std::move(progress)}, place_,
+                                               {catalog, **timeline, choice->target}));
+  log.warn("restored the users", {{"result", restored.users_text}});
+  restored_ = restored.restore_point;
   first_revision_ = backup::revision_for_restore(catalog, repository->manifest,
                                                  place_.environment.clock.unix_nanoseconds(), random_.next());
   if (!source_.is_separate)

@@ -11,6 +11,7 @@
 #include "backend/lmdb/lmdb_engine.h"
 #include "backend/lmdb/lmdb_file.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "datadir/data_check.h"
 #include "fmt/format.h"
@@ -316,7 +317,7 @@ absl::Status RebuiltDatabase::drop_value(const std::string& key) {
   if (const auto chunk = file_->cursor_near(Bucket::index, revision); chunk->next().value_or(false))
     mvcc::visit_indexed_records(chunk->value(), [&](const backend::RevisionKey& id, std::string_view name) {
       if (backend::RevisionKeyBytes(id).view() == key)
-        change = fmt::format("{} {}", id.tombstone ? "delete" : "put", go_quote(name));
+        change = fmt::format("{} {}", id.tombstone ? "delete" : "put", quote_text(name));
     });
   change += fmt::format(" (revision {})", main_revision(key));
   if (!options_.drops_corrupt_data) return absl::DataLossError("no database has an intact copy of " + change);

@@ -5,7 +5,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "backend/lmdb/lmdb_engine.h"
 #include "base/errors.h"
-#include "base/text.h"
+#include "base/quoting.h"
 #include "datadir/file_names.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
@@ -184,7 +184,7 @@ void print_kept_and_lost(const ToolEnvironment& tool, const Plan& plan, const Sa
     tool.print("- This includes the following changes, which the old cluster may or may not have acknowledged:\n");
   for (const Salvage::Change& change : salvage.unconfirmed)
     tool.print("    revision {}: {} {}\n", change.revision.value, change.deleted ? "delete" : "put",
-               go_quote(change.key));
+               quote_text(change.key));
   tool.print("Lost:\n- Any other write that the old cluster made after revision {}.\n", salvage.confirmed.value);
   if (!plan.dropped.empty()) tool.print("- These requests, which don't directly follow the entries that are kept:\n");
   for (const DroppedEntry& dropped : plan.dropped)
@@ -215,7 +215,7 @@ void print_advice(const ToolEnvironment& tool, const RecoverOptions& options, co
     if (restart.usable.contains(id))
       usable.push_back(restart.usable.at(id)->paths.data_dir);
     else
-      missing.push_back(fmt::format("{} ({:x})", salvage.cluster.find(id)->name, id.value));
+      missing.push_back(fmt::format("{} ({:x})", printable_text(salvage.cluster.find(id)->name), id.value));
   }
   outdated.reserve(restart.outdated_majority.size());
   for (const Survivor* each : restart.outdated_majority) outdated.push_back(each->paths.data_dir);
@@ -305,7 +305,7 @@ absl::Status finish_recovery(const ToolEnvironment& tool, const cluster::MemberC
       "2. Start {} with --data-dir={} and without --wal-dir. The files must belong to the server's user.\n"
       "3. Add the other members, with empty data directories: `holdfastctl member add`.\n"
       "   With --initial-cluster-state=auto, just start them with empty directories.\n",
-      config.name, data_dir);
+      printable_text(config.name), shell_quote(data_dir));
   return absl::OkStatus();
 }
 
@@ -357,7 +357,7 @@ absl::Status recover(const ToolEnvironment& tool, const RecoverOptions& options,
   RETURN_IF_ERROR(name_new_member(tool, options, salvage.cluster.find(plan.best->data.identity.node_id), config));
   const Revision revision = salvage.revision + static_cast<int64_t>(options.bump_revision);
   tool.print("The new cluster in {} will have one member, {}, and start at revision {}.\n", options.data_dir,
-             membership::to_string(config.initial_cluster), revision.value);
+             escape_controls(membership::to_string(config.initial_cluster)), revision.value);
   if (!options.yes) RETURN_IF_ERROR(tool.dialog.confirm("Create it?"));
   return finish_recovery(tool, config, revision, options.data_dir);
 }

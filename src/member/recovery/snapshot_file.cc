@@ -213,6 +213,16 @@ absl::StatusOr<SnapshotStatus> snapshot_status(const ToolEnvironment& tool, cons
   return status;
 }
 
+absl::StatusOr<bool> has_reached(backend::DatabaseFile& file, Revision revision) {
+  ASSIGN_OR_RETURN(const int64_t compacted, compact_revision_of(file));
+  if (std::max<int64_t>(compacted, 1) >= revision.value) return true;
+  const std::string first(backend::RevisionKeyBytes(RevisionPair{revision.value, 0}).view());
+  for (const auto cursor = file.cursor_near(Bucket::key, first);;) {
+    ASSIGN_OR_RETURN(const bool has_record, cursor->next());
+    if (!has_record || cursor->key() >= first) return has_record;
+  }
+}
+
 absl::Status write_snapshot(const ToolEnvironment& tool, backend::Engine& engine, const std::string& path) {
   RETURN_IF_ERROR(write_bbolt_file(tool, engine, path));
   const auto file = tool.files.open(path, env::OpenMode::read_write);

@@ -51,6 +51,9 @@ struct SnapshotStatus {
 };
 absl::StatusOr<SnapshotStatus> snapshot_status(const ToolEnvironment& tool, const std::string& path);
 
+// Returns whether the file's revision is at least `revision`. Reads only a few pages.
+absl::StatusOr<bool> has_reached(backend::DatabaseFile& file, Revision revision);
+
 // Writes the engine's state as an etcd snapshot, with its hash.
 absl::Status write_snapshot(const ToolEnvironment& tool, backend::Engine& engine, const std::string& path);
 

@@ -1,5 +1,6 @@
 #include "offline/point_in_time.h"
 
+#include "backup/cluster_restore.h"
 #include "backup/ownership.h"
 #include "base/errors.h"
 #include "fmt/format.h"
@@ -12,23 +13,21 @@ namespace {
 
 struct PointInTimeRestore {
   absl::Status replay(const backup::RestoreWorkspace& place) {
-    ASSIGN_OR_RETURN(restored, backup::restore(source.reader(), place, timeline, target));
-    last_index = restored.machine->state().consistent_index();
-    if (!target.is_latest() && !restored.machine->has_auth()) tool.note("Warning: {}.\n", backup::kRestoredWithoutAuth);
-    restored.machine.reset();
+    ASSIGN_OR_RETURN(restored, backup::restore_for_cluster(source.reader(), place, wanted));
     return absl::OkStatus();
   }
 
-  absl::Status write_member(const backup::RestoreWorkspace& place, cluster::MemberConfig config,
-                            const std::string& newest_timeline) {
+  absl::Status write_member(const backup::RestoreWorkspace& place, cluster::MemberConfig config) {
+    const std::string& timeline = wanted.timeline.info.name;
     RETURN_IF_ERROR(replay(place));
     RETURN_IF_ERROR(tool.files.rename(place.database(), config.backend_path()));
-    RETURN_IF_ERROR(backup::write_backup_record(
-        tool.files, config.member_dir(),
-        {.origin = {source.manifest().id, timeline.info.name, restored.restore_point.revision, newest_timeline,
-                    tool.clock.unix_nanoseconds()}}));
-    // The IDs are derived from the token, so neither the old members nor those from another restore point can join.
-    config.initial_cluster_token += fmt::format(" {} {} {}", timeline.info.name, last_index.value, revision.value);
+    RETURN_IF_ERROR(
+        backup::write_backup_record(tool.files, config.member_dir(),
+                                    {.origin = {source.manifest().id, timeline, restored.restore_point.revision,
+                                                wanted.catalog.back().info.name, tool.clock.unix_nanoseconds()}}));
+    // The IDs are derived from the token, so neither the old members nor those with other data can join.
+    config.initial_cluster_token +=
+        fmt::format(" {} {} {} {}", timeline, restored.last_index.value, revision.value, restored.users_digest);
     ASSIGN_OR_RETURN(const auto engine, place.open_engine(config.backend_path()));
     return recovery::create_cluster(place.environment, config, *engine, revision);
   }
@@ -46,11 +45,9 @@ struct PointInTimeRestore {
 
   const recovery::ToolEnvironment& tool;
   ReadableBackup& source;
-  const backup::StoredTimeline& timeline;
-  const backup::RestoreTarget& target;
+  const backup::ClusterRestore wanted;
   const Revision revision;
-  backup::Restored restored = {};
-  Index last_index = {};
+  backup::RestoredDatabase restored = {};
 };
 
 }  // namespace
@@ -80,12 +77,11 @@ absl::Status restore_backup(const recovery::ToolEnvironment& tool, env::NameReso
   ASSIGN_OR_RETURN(const backup::StoredTimeline* timeline,
                    backup::choose_timeline(catalog, options.timeline, options.target));
   ASSIGN_OR_RETURN(const Revision revision, choose_revision(tool, options, catalog, source.manifest()));
-  PointInTimeRestore run{tool, source, *timeline, options.target, revision};
+  const backup::Users users = options.restores_old_users ? backup::Users::of_restore_point : backup::Users::latest;
+  PointInTimeRestore run{tool, source, {catalog, *timeline, options.target, users}, revision};
   const auto write_member = [&](const cluster::MemberConfig& config) {
     RETURN_IF_ERROR(tool.files.create_directories(config.snap_dir()));
-    return source.in_workspace(config.snap_dir(), [&](const auto& place) {
-      return run.write_member(place, config, catalog.back().info.name);
-    });
+    return source.in_workspace(config.snap_dir(), [&](const auto& place) { return run.write_member(place, config); });
   };
   const auto write_file = [&](const backup::RestoreWorkspace& place) { return run.write_file(place, options.output); };
   RETURN_IF_ERROR(options.output.empty() ? create_data_directory(tool, names, options.member, write_member)
@@ -93,6 +89,7 @@ absl::Status restore_backup(const recovery::ToolEnvironment& tool, env::NameReso
   tool.print("Restored {} from {}, after replaying {} entries.\n", run.restored.restore_point.text(),
              timeline->info.name, run.restored.entries);
   if (revision) tool.print("The revision is now {}, and all older ones are compacted.\n", revision.value);
+  tool.print("{}\n", run.restored.users_text);
   return absl::OkStatus();
 }
 

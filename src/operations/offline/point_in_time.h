@@ -16,6 +16,7 @@ struct PointInTimeOptions {
   RestoreOptions member = {};
   uint64_t new_revision = 0;  // 0: none was given
   bool keeps_revision = false;
+  bool restores_old_users = false;  // those of the restore point, instead of the latest
 };
 
 // Returns the first revision of the restored cluster, or 0 if it keeps its revision. The default depends on the time,

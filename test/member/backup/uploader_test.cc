@@ -1,9 +1,11 @@
 // Tests the uploader of whole members in virtual time: wrong clocks, restarts, clones, and stores that misbehave.
 #include "backup/uploader.h"
 
+#include "backup/cluster_restore.h"
 #include "fmt/format.h"
 #include "gmock/gmock.h"
 #include "json/struct_codec.h"
+#include "recovery/user_records.h"
 #include "rpc.pb.h"
 #include "sim/memory_store.h"
 #include "sim/restoring_machine.h"
@@ -76,6 +78,13 @@ struct BackedUpCluster : member::MemberWorld {
     run_for(50ms);
     return time;
   }
+  // A request that adds a user is also one that deletes it.
+  void change_user(api::Command command, const std::string& name) {
+    etcdserverpb::AuthUserDeleteRequest request;
+    request.set_name(name);
+    member->proposer().propose(context(), command, request.SerializeAsString(), [](auto) {});
+    run_for(3s);
+  }
   std::string run(BackupAction action) {
     EXPECT_TRUE(uploader->request(action).ok());
     EXPECT_TRUE(run_until([this] { return !uploader->state().request.is_pending; }));
@@ -109,6 +118,22 @@ class Uploading : public testing::Test {
     sim::RestoringMachine machine;
     const auto result = restore({store, repository().keys}, machine.place(), **timeline, target);
     return result.ok() ? std::to_string(result->restore_point.revision.value) : result.status().ToString();
+  }
+  // Returns the revision and the users of a cluster that is restored from the first timeline, or the error.
+  std::string restored_users(const RestoreTarget& target, Users users = Users::latest) {
+    const Catalog catalog = read_catalog(store, repository());
+    sim::RestoringMachine machine;
+    RestoreWorkspace place = machine.place();
+    std::shared_ptr<backend::MemoryImage> image;
+    place.open_engine = [&](const std::string& path) {
+      if (machine.disk.open(path, env::OpenMode::create).ok()) image = std::make_shared<backend::MemoryImage>();
+      return backend::make_memory_engine(image);
+    };
+    const auto result =
+        restore_for_cluster({store, repository().keys}, place, {catalog, catalog.front(), target, users});
+    if (!result.ok()) return result.status().ToString();
+    return fmt::format("{}: {}", result->restore_point.revision.value,
+                       recovery::read_users(*backend::make_memory_engine(image)).text());
   }
   void run_both(env::Duration time) {
     for (; time > 0s; time -= 1s) w.run_for(1s), other.run_for(1s);
@@ -159,6 +184,31 @@ TEST_F(Uploading, AClockThatWasAheadDeletesNothingAndRestoresNoWrongState) {
   EXPECT_EQ(restored({}), "7");
   w.run_for(1min);
   EXPECT_EQ(repository().directories.size(), 1) << "the ended timeline expires";
+}
+
+TEST_F(Uploading, ARestoredClusterHasTheLatestUsersOrIsRefused) {
+  w.options.retention = {};
+  w.restart();
+  w.change_user(api::Command::auth_user_add, "leaver");
+  const int64_t time = w.put();
+  w.put();
+  w.change_user(api::Command::auth_user_add, "joiner");
+  w.change_user(api::Command::auth_user_delete, "leaver");
+  for (const RestoreTarget& target : {RestoreTarget{.time = time}, {.revision = Revision(2)}}) {
+    EXPECT_EQ(restored_users(target), R"(2: Authentication is disabled. Users: "joiner".)");
+    EXPECT_EQ(restored_users(target, Users::of_restore_point), R"(2: Authentication is disabled. Users: "leaver".)");
+  }
+
+  w.clock.jump_wall(-1h);  // begins a timeline
+  w.run_for(10s);
+  w.change_user(api::Command::auth_user_delete, "joiner");
+  w.run_for(30s);
+  ASSERT_EQ(repository().manifest.timelines.size(), 2);
+  EXPECT_EQ(restored_users({}), "3: Authentication is disabled.");
+
+  for (const ObjectInfo& snapshot : latest().snapshots) ASSERT_TRUE(store.remove({snapshot.name}).ok());
+  EXPECT_THAT(restored_users({.revision = Revision(2)}), HasSubstr("with --old-users"));
+  EXPECT_EQ(restored_users({.revision = Revision(1)}), "1: Authentication is disabled.") << "nobody can be revived";
 }
 
 TEST_F(Uploading, ARestartDuringAnOutageKeepsTheLogButRefusesItsTimes) {
