@@ -9,6 +9,7 @@
 #include "absl/strings/str_split.h"
 #include "api/etcd_rules.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "cluster/backup_pause.h"
 #include "fmt/format.h"
@@ -121,12 +122,12 @@ class ClusterChecks {
     if (told.empty()) return "";
     std::vector<std::string> rows;
     for (const holdfastpb::UsageRow& row : told.front()->usage.rows())
-      rows.push_back(fmt::format("{} ({}, of which {} is history)", go_quote(abbreviate(row.name(), 100)),
+      rows.push_back(fmt::format("{} ({}, of which {} is history)", quote_text(abbreviate(row.name(), 100)),
                                  human_bytes(row.live_bytes() + row.history_bytes()),
                                  human_bytes(row.history_bytes())));
     std::string text = fmt::format(" Largest prefixes: {}.", fmt::join(rows, ", "));
     for (const holdfastpb::UsageRow& key : told.front()->usage.most_revised())
-      text += fmt::format(" The key {} has {} revisions.", go_quote(abbreviate(key.name(), 100)), key.revisions());
+      text += fmt::format(" The key {} has {} revisions.", quote_text(abbreviate(key.name(), 100)), key.revisions());
     return fmt::format("{} For details, run {}.", text, command_("du", told.front()->endpoint));
   }
 
@@ -197,10 +198,9 @@ class ClusterChecks {
 
   void add_full_prefix(const MemberReport& member, const holdfastpb::InspectResponse::Rule& rule) {
     const std::string& prefix = rule.fullest_prefix().empty() ? rule.pattern() : rule.fullest_prefix();
-    const bool is_plain = go_quote(prefix) == '"' + prefix + '"' && !prefix.starts_with('-') &&
-                          prefix.find_first_of("`*") == std::string::npos;
+    const bool is_plain = !prefix.starts_with('-') && !prefix.contains('*');
     add(rule.refuses() ? Severity::critical : Severity::warning, "prefix-full",
-        fmt::format("{} uses {} of its limit of {}.", go_quote(abbreviate(prefix, 100)), human_bytes(rule.bytes()),
+        fmt::format("{} uses {} of its limit of {}.", quote_text(abbreviate(prefix, 100)), human_bytes(rule.bytes()),
                     human_bytes(rule.limit_bytes())),
         fmt::format("The rule {} on {} {}.", rule.pattern(), member.name(),
                     rule.only_warns() ? "only warns"
@@ -208,7 +208,7 @@ class ClusterChecks {
                                       : "will reject writes that exceed the limit"),
         fmt::format("Find the largest keys with {}, then free space or raise the limit. History and deleted keys count "
                     "until they are compacted.",
-                    command_(is_plain ? "du " + shell_word(prefix) : "du")));
+                    command_(is_plain ? "du " + shell_quote(printable_text(prefix)) : "du")));
   }
 
   void check_alarms() {
@@ -260,7 +260,8 @@ class ClusterChecks {
     const auto add_difference = [this](const std::string& problem) {
       std::vector<std::string> saves;
       for (const MemberReport* member : members([](const MemberReport& m) { return m.responds(); }))
-        saves.push_back(command_(fmt::format("snapshot save {:x}.db", member->member.id()), member->endpoint));
+        saves.push_back(
+            command_(fmt::format("snapshot save --consistency=s {:x}.db", member->member.id()), member->endpoint));
       const MemberReport* wrong = outvoted();
       add(Severity::critical, "different-data", problem, "The result of a request depends on which member serves it.",
           fmt::format(
@@ -492,7 +493,7 @@ class ClusterChecks {
     const std::string advice = fmt::format(
         "Check the backup store and its credentials. `holdfastutl backup list --backup-url={}` lists the restore "
         "points.",
-        shell_word(state.url()));
+        shell_quote(state.url()));
     constexpr int kPauseIntervalsMax = 30;  // a pause normally takes twelve at most
     if (state.error().ends_with(cluster::kBackupPauseSuffix))
       add(state.age_ms() > kPauseIntervalsMax * state.interval_ms() ? Severity::critical : Severity::warning,
@@ -535,10 +536,11 @@ class ClusterChecks {
                       absl::StrJoin(member.inspection.missing_files(), ", ")),
           "The member still has the files open, but won't find them after a restart. Without other members, "
           "you would then need a snapshot.",
-          fmt::format("First run {}. If the files were only renamed, rename them back. Otherwise replace one member at "
-                      "a time. {}",
-                      command_(fmt::format("snapshot save {:x}.db", member.member.id()), member.endpoint),
-                      advice_to_replace(cluster_, member, command_)));
+          fmt::format(
+              "First run {}. If the files were only renamed, rename them back. Otherwise replace one member at "
+              "a time. {}",
+              command_(fmt::format("snapshot save --consistency=s {:x}.db", member.member.id()), member.endpoint),
+              advice_to_replace(cluster_, member, command_)));
     if (!member.inspection.sync_error().empty())
       add(Severity::critical, "disk-fails",
           fmt::format("{} can't write to its disk: {}.", member.name(), member.inspection.sync_error()),

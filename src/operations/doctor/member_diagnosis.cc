@@ -5,6 +5,7 @@
 #include "absl/strings/str_join.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "doctor/diagnosis.h"
 #include "fmt/format.h"
@@ -429,7 +430,7 @@ class MemberChecks {
           "It was mounted over, unmounted or moved. The member won't find its data at its next start.",
           fmt::format(
               "Run {}, then restore the mount or replace the member. Its server log says why it doesn't restart.",
-              command_("snapshot save backup.db", each->endpoint)));
+              command_("snapshot save --consistency=s backup.db", each->endpoint)));
   }
 
   void check_wanted() {
@@ -464,9 +465,9 @@ class MemberChecks {
 std::string AdviceCommand::operator()(std::string_view arguments, const std::string& endpoint) const {
   const std::string to = endpoint.empty() ? endpoints : endpoint;
   if (has_endpoints_variable && !endpoint.empty())
-    return fmt::format("`ETCDCTL_ENDPOINTS={} {} {}{}`", shell_word(to), program, arguments, flags);
+    return fmt::format("`ETCDCTL_ENDPOINTS={} {} {}{}`", shell_quote(to), program, arguments, flags);
   return fmt::format("`{} {}{}{}`", program, arguments,
-                     to.empty() || has_endpoints_variable ? "" : " --endpoints=" + shell_word(to), flags);
+                     to.empty() || has_endpoints_variable ? "" : " --endpoints=" + shell_quote(to), flags);
 }
 
 std::string cause_of(const absl::Status& status) {
@@ -499,8 +500,8 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
       std::ranges::find_if(report.members, [&](const MemberReport& each) { return &each != &member && each.serves(); });
   return fmt::format(
       "{} Then run {}.", first,
-      command(fmt::format("member replace {:x} {} --peer-urls={}", member.member.id(), shell_word(member.name()),
-                          shell_word(absl::StrJoin(member.member.peerurls(), ","))),
+      command(fmt::format("member replace {:x} {} --peer-urls={}", member.member.id(), shell_quote(member.name()),
+                          shell_quote(absl::StrJoin(member.member.peerurls(), ","))),
               other != report.members.end() ? other->endpoint : ""));
 }
 

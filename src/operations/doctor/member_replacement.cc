@@ -8,7 +8,7 @@
 #include "absl/strings/str_join.h"
 #include "base/advice.h"
 #include "base/errors.h"
-#include "base/text.h"
+#include "base/quoting.h"
 #include "doctor/diagnosis.h"
 #include "fmt/format.h"
 
@@ -144,8 +144,14 @@ absl::StatusOr<pb::MemberAddResponse> add_learner(MembershipCalls& calls, env::D
 }
 
 std::string describe(const pb::Member& member) {
-  return fmt::format("{}{:x} at {}", member.name().empty() ? "" : member.name() + ", ", member.id(),
-                     absl::StrJoin(member.peerurls(), ","));
+  return fmt::format("{}{:x} at {}", member.name().empty() ? "" : printable_text(member.name()) + ", ", member.id(),
+                     escape_controls(absl::StrJoin(member.peerurls(), ",")));
+}
+
+// The variables are read by shells and by systemd. Like etcdctl, this uses double quotes, unless they would be unsafe.
+std::string variable_value(const std::string& value) {
+  const std::string quoted = quote_text(value);
+  return quoted.size() == value.size() + 2 ? quoted : shell_quote(value);
 }
 
 template <class Condition>
@@ -194,25 +200,27 @@ absl::Status find_members(MembershipCalls& calls, const std::optional<cluster::M
                        "Run `member list` to see the members. To continue an earlier run, give the old member's ID.");
   if (at_url && !plan.keeps_address) {
     if (!at_url->name().empty() && at_url->name() != plan.name)
-      return invalid_argument(fmt::format("this peer URL belongs to the member {}", at_url->name()));
+      return invalid_argument(fmt::format("this peer URL belongs to the member {}", printable_text(at_url->name())));
     if (!at_url->islearner())
       return with_advice(
           failed_precondition(fmt::format("{} is a voting member already; nothing was changed", describe(*at_url))),
           plan.old
               ? advice_to_finish(calls, plan.program, *plan.old, MemberId(at_url->id()))
               : fmt::format("There is no member {}. If an earlier run has removed it, the replacement is complete.",
-                            old_text));
+                            printable_text(old_text)));
     plan.added = at_url;
   }
   if (!plan.old && !plan.added)
-    return with_advice(error(EtcdError::member_not_found),
-                       fmt::format("If an earlier run has removed it, run `{} member add {} --learner --peer-urls={}`, "
-                                   "and then this command again.",
-                                   plan.program, plan.name, absl::StrJoin(plan.peer_urls, ",")));
+    return with_advice(
+        error(EtcdError::member_not_found),
+        fmt::format("If an earlier run has removed it, run `{} member add {} --learner --peer-urls={}`, "
+                    "and then this command again.",
+                    plan.program, shell_quote(plan.name), shell_quote(absl::StrJoin(plan.peer_urls, ","))));
   for (const pb::Member& member : members)
     if (member.name() == plan.name && member.id() != plan.old.value_or(pb::Member()).id() &&
         member.id() != plan.added.value_or(pb::Member()).id())
-      return invalid_argument(fmt::format("the name {} belongs to another member, {}", plan.name, describe(member)));
+      return invalid_argument(
+          fmt::format("the name {} belongs to another member, {}", printable_text(plan.name), describe(member)));
   return absl::OkStatus();
 }
 
@@ -249,17 +257,18 @@ absl::StatusOr<Replacement> plan_replacement(MembershipCalls& calls, const Repla
 }
 
 std::string plan_text(const Replacement& plan) {
+  const std::string name = printable_text(plan.name);
   std::vector<std::string> steps;
   const std::string removal = plan.old
                                   ? fmt::format("Remove {}, which {}. It can never return with its data.",
                                                 describe(*plan.old), plan.old_runs ? "is running" : "doesn't respond")
                                   : "";
-  if (!plan.old) steps.push_back(fmt::format("Remove nobody, because there is no old member {}.", plan.old_text));
+  if (!plan.old)
+    steps.push_back(fmt::format("Remove nobody, because there is no old member {}.", printable_text(plan.old_text)));
   if (plan.keeps_address) steps.push_back(removal);
-  if (!plan.added)
-    steps.push_back(fmt::format("Add {} at {} as a learner.", plan.name, absl::StrJoin(plan.peer_urls, ",")));
+  if (!plan.added) steps.push_back(fmt::format("Add {} at {} as a learner.", name, absl::StrJoin(plan.peer_urls, ",")));
   steps.push_back(
-      fmt::format("Wait until {} has the data, and let it vote.", plan.added ? describe(*plan.added) : plan.name));
+      fmt::format("Wait until {} has the data, and let it vote.", plan.added ? describe(*plan.added) : name));
   if (plan.old && !plan.keeps_address)
     steps.push_back(removal + (plan.old_runs || plan.added
                                    ? ""
@@ -270,7 +279,7 @@ std::string plan_text(const Replacement& plan) {
     if (other.islearner() && !plan.added && plan.old && !plan.old->islearner())
       text +=
           fmt::format("WARNING: {} is a learner already. Unless --max-learners allows another, {} can't be added.\n",
-                      describe(other), plan.name);
+                      describe(other), name);
   return text;
 }
 
@@ -291,7 +300,7 @@ std::string variables_for(const Members& members, uint64_t id, const std::string
   return fmt::format(
       "\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n"
       "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
-      go_quote(name), go_quote(absl::StrJoin(cluster, ",")), go_quote(peer_urls));
+      variable_value(name), variable_value(absl::StrJoin(cluster, ",")), variable_value(peer_urls));
 }
 
 absl::StatusOr<NewVoter> replace_member(MembershipCalls& calls, env::Dialog& dialog, const Replacement& plan) {
@@ -322,8 +331,9 @@ absl::StatusOr<NewVoter> replace_member(MembershipCalls& calls, env::Dialog& dia
     dialog.print(
         variables_for(members, member.id(), plan.name, absl::StrJoin(plan.peer_urls, ",")) +
         "\nStart the new member with these environment variables, or with the same settings in its --config-file.\n");
-  dialog.print(fmt::format("Waiting until {} has started and received the data.\n", plan.name));
-  RETURN_IF_ERROR(promote_when_ready(calls, dialog, MemberId(plan.old ? plan.old->id() : 0), member, plan.name));
+  dialog.print(fmt::format("Waiting until {} has started and received the data.\n", printable_text(plan.name)));
+  RETURN_IF_ERROR(
+      promote_when_ready(calls, dialog, MemberId(plan.old ? plan.old->id() : 0), member, printable_text(plan.name)));
   dialog.print(change_text(member.id(), "promoted in", header));
   const std::string url = client_url_of(calls, member.id());
   if (has_old && plan.old) {

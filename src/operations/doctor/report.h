@@ -9,6 +9,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/str_join.h"
+#include "base/quoting.h"
 #include "cluster/member_status.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
@@ -104,7 +105,10 @@ struct MemberReport {
   std::map<MemberId, std::string> dial_errors;
 
   MemberId id() const { return MemberId(member.id()); }
-  std::string name() const { return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name(); }
+  // Escaped for messages.
+  std::string name() const {
+    return member.name().empty() ? fmt::format("{:x}", member.id()) : printable_text(member.name());
+  }
   bool responds() const { return error.ok(); }
   bool serves() const { return status.leader() != 0 && stall.empty() && !member.islearner(); }
   bool is_etcd() const { return metrics.contains("go_memstats_next_gc_bytes"); }

@@ -59,6 +59,15 @@ void stop(ClusterReport& cluster, size_t index) {
       .member = member.member, .endpoint = member.endpoint, .error = absl::UnavailableError("connection refused")};
 }
 
+TEST(Diagnosis, ANameStaysTextInFindingsAndTheirCommands) {
+  ClusterReport cluster = healthy();
+  cluster.members[2].member.set_name("m3\n$(id)");
+  stop(cluster, 2);
+  const Finding finding = diagnose(cluster, {}).at(0);
+  EXPECT_TRUE(finding.problem.contains(R"(Member m3\x0a\x24(id) )")) << finding.problem;
+  EXPECT_TRUE(advice_to_replace(cluster, cluster.members[2], {}).contains(R"(member replace 3 'm3\x0a\x24(id)' )"));
+}
+
 TEST(Diagnosis, HealthyClusterHasNoFindings) { EXPECT_EQ(summary(healthy()), ""); }
 
 TEST(Diagnosis, MembersThatDoNotRespond) {

@@ -146,5 +146,14 @@ TEST_F(Replace, AnOldMemberWithTheSameNameIsListedByItsId) {
               testing::HasSubstr("m1=u1,m2=u2,3=u3,m3=u4"));
 }
 
+TEST_F(Replace, AShellReadsTheVariablesAsText) {
+  join(4, "", "u4");
+  const auto variables = [&](const char* name) {
+    return variables_for(list(Consistency::serializable, "")->members(), 4, name, "u4");
+  };
+  EXPECT_THAT(variables("m4"), testing::HasSubstr("ETCD_NAME=\"m4\"\n"));
+  EXPECT_THAT(variables("$(id)"), testing::HasSubstr("ETCD_NAME='$(id)'\nETCD_INITIAL_CLUSTER='m1=u1,"));
+}
+
 }  // namespace
 }  // namespace holdfast::doctor::replacement_test
