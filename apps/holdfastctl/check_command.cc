@@ -11,6 +11,7 @@
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
 #include "base/mutex.h"
+#include "base/quoting.h"
 #include "base/random.h"
 #include "base/text.h"
 #include "doctor/load_check.h"
@@ -105,7 +106,7 @@ void require_no_keys(CommandContext& session, const std::string& prefix) {
   if (session.call(request).kvs().empty()) return;
   throw cli::Exit{cli::kExitInvalidInput,
                   fmt::format("prefix {0} has keys. Delete with '{1} del --prefix {2}' first", go_quote(prefix),
-                              session.program(), prefix),
+                              session.program(), shell_quote(prefix)),
                   ""};
 }
 

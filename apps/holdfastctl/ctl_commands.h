@@ -59,6 +59,9 @@ std::vector<std::string> list_leases(CommandContext& session);   // IDs
 std::vector<std::string> list_users(CommandContext& session);
 std::vector<std::string> list_roles(CommandContext& session);
 
+// Returns a member's ID in hexadecimal, also if `text` has the decimal form of `alarm list` and of JSON output.
+std::string hex_member_id(const std::string& text);
+
 // Reports invalid arguments: throws cli::Exit with code 128. `advice` tells the user what to do instead.
 [[noreturn]] void refuse_arguments(std::string error, std::string advice = "");
 

@@ -69,9 +69,11 @@ role revoke-permission app /app/ --prefix
 scrub --cluster
 snapshot save backup.db
 snapshot save --endpoints=10.0.0.1:2379 "backup_$(date +%F).db"
+# Save the data of a learner, or of a member without a quorum.
+snapshot save --consistency=s survivor.db
 snapshot restore backup.db --data-dir=restored
-# For Kubernetes, raise the revision so that clients discard their caches.
-snapshot restore backup.db --bump-revision=1000000000 --mark-compacted
+# Keep the revision and the history, to inspect them in a test cluster.
+snapshot restore backup.db --data-dir=inspected --bump-revision=0
 snapshot status backup.db --write-out=table
 top --cluster
 # Print the ten heaviest writers once.

@@ -9,6 +9,7 @@
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/url.h"
 #include "config/settings_report.h"
 #include "doctor/diagnosis.h"
@@ -43,7 +44,7 @@ std::string security_tables(const doctor::ClusterReport& report) {
     text += fmt::format("\nSecurity ({})\n", fmt::join(names, ", "));
     for (const absl::string_view row : absl::StrSplit(summary, "; ")) {
       const std::pair<std::string, std::string> cells = absl::StrSplit(row, absl::MaxSplits(": ", 1));
-      text += fmt::format("  {:14}  {}\n", cells.first, cells.second);
+      text += fmt::format("  {:14}  {}\n", escape_controls(cells.first), escape_controls(cells.second));
     }
   }
   return text;
@@ -64,9 +65,7 @@ std::string to_json(const doctor::ClusterReport& report, const std::vector<docto
           {"advice", finding.advice},
           {"runbook", runbook}}) {
       if (text.back() != '{') text += ',';
-      json::append_string(text, name);
-      text += ':';
-      json::append_string(text, value);
+      text += json_quote(name) + ':' + json_quote(value);
     }
     text += '}';
   }
@@ -74,7 +73,7 @@ std::string to_json(const doctor::ClusterReport& report, const std::vector<docto
   for (const auto& [summary, names] : security_summaries(report))
     security.push_back(fmt::format("Security of {}: {}", fmt::join(names, ", "), summary));
   json::append_strings(text.append("],\"security\":"), security);
-  return text + "}\n";
+  return escape_json_controls(text + "}\n");
 }
 
 std::string to_text(const doctor::ClusterReport& report, const std::vector<doctor::Finding>& findings) {
@@ -83,8 +82,9 @@ std::string to_text(const doctor::ClusterReport& report, const std::vector<docto
   for (const doctor::Finding& finding : findings)
     if (shown.insert(finding.problem).second)
       text += fmt::format("{}{}: {} [{}]\n  Impact:  {}\n  Fix:     {}\n  Runbook: holdfastctl doctor --explain={}\n",
-                          text.empty() ? "" : "\n", name_of(finding.severity), finding.problem, finding.id,
-                          finding.meaning, finding.advice, finding.id);
+                          text.empty() ? "" : "\n", name_of(finding.severity), escape_controls(finding.problem),
+                          escape_controls(finding.id), escape_controls(finding.meaning),
+                          escape_controls(finding.advice), shell_quote(finding.id));
   if (findings.empty())
     text = fmt::format("Checked {} and found no problems.\n",
                        report.members.size() == 1 ? "1 member" : fmt::format("{} members", report.members.size()));
@@ -94,7 +94,7 @@ std::string to_text(const doctor::ClusterReport& report, const std::vector<docto
 void print_runbook(const std::string& name) {
   const std::string_view runbook = app::find_runbook(name);
   if (runbook.empty())
-    throw cli::Exit{cli::kExitError, fmt::format("there is no runbook for \"{}\"", name),
+    throw cli::Exit{cli::kExitError, fmt::format("there is no runbook for {}", quote_text(name)),
                     "Pass a finding ID such as member-down, or an alert name such as EtcdNoLeader."};
   write(std::string(runbook));
 }

@@ -7,21 +7,14 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/session_members.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
-#include "cli/table.h"
 #include "doctor/state_comparison.h"
 #include "fmt/format.h"
-#include "json/reader.h"
 
 namespace holdfast::ctl {
 
 namespace {
-
-std::string quoted_json(std::string_view text) {
-  std::string out;
-  json::append_string(out, text);
-  return out;
-}
 
 // The responses of several endpoints, in each format. `simple` and the table have the same cells.
 struct Responses {
@@ -34,9 +27,9 @@ struct Responses {
 void print(CommandContext& session, const Responses& responses) {
   switch (session.format()) {
     case Format::simple:
-      return write(cli::comma_separated(responses.rows));
+      return write(rows_text(responses.rows));
     case Format::table:
-      return write(cli::table(responses.titles, responses.rows));
+      return write(table_text(responses.titles, responses.rows));
     case Format::fields:
       return write(responses.fields);
     case Format::json:
@@ -106,15 +99,17 @@ void health(CommandContext& session, bool cluster) {
     all_healthy = all_healthy && health.error.empty();
     responses.rows.push_back({health.endpoint, fmt::format("{}", health.healthy), health.took, health.error});
     responses.fields += fmt::format("\"Endpoint\" : {}\n\"Health\" : {}\n\"Took\" : {}\n\"Error\" : {}\n\n",
-                                    go_quote(health.endpoint), health.healthy, health.took, health.error);
+                                    go_quote(health.endpoint), health.healthy, health.took, shown(health.error));
     responses.json.push_back(fmt::format("{{\"endpoint\":{},\"health\":{},\"took\":{}{}}}",
-                                         quoted_json(health.endpoint), health.healthy, quoted_json(health.took),
-                                         health.error.empty() ? "" : ",\"error\":" + quoted_json(health.error)));
+                                         etcdctl_json(health.endpoint), health.healthy, etcdctl_json(health.took),
+                                         health.error.empty() ? "" : ",\"error\":" + etcdctl_json(health.error)));
     if (session.format() != Format::simple) continue;
     if (health.error.empty())
-      write(fmt::format("{} is healthy: successfully committed proposal: took = {}\n", health.endpoint, health.took));
+      write(fmt::format("{} is healthy: successfully committed proposal: took = {}\n", shown(health.endpoint),
+                        health.took));
     else
-      fmt::print(stderr, "{} is unhealthy: failed to commit proposal: {}\n", health.endpoint, health.error);
+      fmt::print(stderr, "{} is unhealthy: failed to commit proposal: {}\n", escape_controls(health.endpoint),
+                 escape_controls(health.error));
   }
   if (session.format() != Format::simple) print(session, responses);
   if (!all_healthy) throw cli::Exit{cli::kExitError, "unhealthy cluster", ""};
@@ -134,8 +129,8 @@ absl::Status query_each(CommandContext& session, const std::vector<std::string>&
     }
     failure = response.status();
     const std::string reason = client::connection_error(failure);
-    fmt::print(stderr, "Failed to get the {} of endpoint {} ({}{})\n", what, endpoint, error_text(failure),
-               reason.empty() ? "" : ": " + reason);
+    fmt::print(stderr, "Failed to get the {} of endpoint {} ({}{})\n", what, escape_controls(endpoint),
+               error_text(failure), reason.empty() ? "" : ": " + escape_controls(reason));
   }
   return failure;
 }
@@ -169,7 +164,7 @@ std::string status_fields(const std::string& endpoint, const pb::StatusResponse&
                      status.dbsizeinuse(), status.dbsizequota()) +
          fmt::format("\"Leader\" : {}\n\"IsLearner\" : {}\n\"RaftIndex\" : {}\n\"RaftAppliedIndex\" : {}\n",
                      status.leader(), status.islearner(), status.raftindex(), status.raftappliedindex()) +
-         fmt::format("\"Errors\" : [{}]\n\"Endpoint\" : {}\n", absl::StrJoin(status.errors(), " "),
+         fmt::format("\"Errors\" : [{}]\n\"Endpoint\" : {}\n", shown(absl::StrJoin(status.errors(), " ")),
                      go_quote(endpoint)) +
          fmt::format("\"DowngradeTargetVersion\" : {}\n\"DowngradeEnabled\" : {}\n\n",
                      go_quote(status.downgradeinfo().targetversion()), status.downgradeinfo().enabled());
@@ -189,7 +184,7 @@ void status(CommandContext& session, bool cluster) {
         responses.rows.push_back(status_row(endpoint, status));
         responses.fields += status_fields(endpoint, status, session.options().hex);
         responses.json.push_back(
-            fmt::format("{{\"Endpoint\":{},\"Status\":{}}}", quoted_json(endpoint), json_text(status, false)));
+            fmt::format("{{\"Endpoint\":{},\"Status\":{}}}", etcdctl_json(endpoint), json_text(status, false)));
       });
   print(session, responses);
   if (!failure.ok()) throw cli::Exit{cli::kExitError, "", ""};
@@ -202,17 +197,17 @@ void require_equal(CommandContext& session, const std::vector<std::string>& endp
   doctor::StateComparison state = doctor::compare_state(queries, endpoints);
   doctor::add_key_hashes(keys, state);
   for (const auto& [part, groups] : state.different)
-    fmt::print(stderr, "The {} differ: {}.\n", part, doctor::list_groups(groups));
+    fmt::print(stderr, "The {} differ: {}.\n", part, escape_controls(doctor::list_groups(groups)));
   if (!state.passwords.empty())
     fmt::print(stderr,
                "The password hashes differ on {}. Set the passwords again, unless they were set under etcd 3.4.\n",
-               doctor::list_groups(state.passwords));
+               escape_controls(doctor::list_groups(state.passwords)));
   for (const std::string& part : state.unsettled)
     fmt::print(stderr, "The {} changed while they were compared; try again.\n", part);
   bool is_complete = state.unsettled.empty();
   for (const auto& [endpoint, status] : state.left_out) {
     is_complete = is_complete && absl::IsUnimplemented(status);
-    fmt::print(stderr, "Only the keys of {} were compared: {}.\n", endpoint,
+    fmt::print(stderr, "Only the keys of {} were compared: {}.\n", escape_controls(endpoint),
                absl::IsUnimplemented(status) ? "it is an etcd member" : error_text(status));
   }
   if (!state.different.empty()) throw cli::Exit{cli::kExitError, "the members differ", ""};
@@ -257,7 +252,7 @@ void hash(CommandContext& session, const EndpointOptions& options) {
                         fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n", go_quote(endpoint),
                                     hash.hash(), hash.hash_revision());
     responses.json.push_back(
-        fmt::format("{{\"Endpoint\":{},\"HashKV\":{}}}", quoted_json(endpoint), json_text(hash, false)));
+        fmt::format("{{\"Endpoint\":{},\"HashKV\":{}}}", etcdctl_json(endpoint), json_text(hash, false)));
   };
   const absl::Status failure = options.compare && options.revision == 0
                                    ? hash_voters(session, endpoints, add)

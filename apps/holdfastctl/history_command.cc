@@ -1,7 +1,9 @@
 // `holdfastctl history` lists when keys were created, changed and deleted, from the cluster's history and its backup.
 
+#include "absl/strings/escaping.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/session_cluster.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "history/key_history.h"
@@ -29,24 +31,34 @@ backup::RestoreTarget parse_since(const std::string& text, const utl::BackupAcce
 
 constexpr std::string_view kHistoryRow = "{:>8}  {:20}  {:7}  {:22}  {}\n";
 
+// A key that JSON or a command line would change is escaped, so that `undo` accepts it.
+std::string key_fields(std::string_view key) {
+  bool is_exact = !key.contains('\0') && parse_printed(key) == key;
+  for (std::string_view rest = key; is_exact && !rest.empty(); rest.remove_prefix(utf8_length(rest)))
+    is_exact = utf8_length(rest) != 0;
+  if (is_exact) return R"("key":)" + json_quote(key);
+  return fmt::format(R"("key":{},"keyBase64":"{}")", json_quote(printable_text(key)),
+                     absl::Base64Escape({key.data(), key.size()}));
+}
+
 std::string change_line(const history::KeyChange& change, bool is_json) {
   const std::string_view event = change.version == 0 ? "deleted" : change.version == 1 ? "created" : "changed";
-  std::string when = utc_text(change.time), quoted;
+  std::string when = utc_text(change.time);
   when = when.substr(0, when.find_first_of(".Z")) + 'Z';
   if (!is_json)
     return fmt::format(kHistoryRow, change.revision, change.time == 0 ? "unknown" : when, event,
-                       fmt::format("--to-revision={}", change.revision - 1), go_quote(change.key));
-  append_json_string(quoted, change.key);
-  return fmt::format(R"({{"revision":{},"time":{},"event":"{}","undoRevision":{},"key":{}}})"
+                       fmt::format("--to-revision={}", change.revision - 1), quote_text(change.key));
+  return fmt::format(R"({{"revision":{},"time":{},"event":"{}","undoRevision":{},{}}})"
                      "\n",
-                     change.revision, change.time == 0 ? "null" : go_quote(when), event, change.revision - 1, quoted);
+                     change.revision, change.time == 0 ? "null" : json_quote(when), event, change.revision - 1,
+                     key_fields(change.key));
 }
 
 std::string coverage_line(const history::SearchedRange& range, bool is_json) {
   if (is_json)
     return fmt::format(R"({{"firstRevision":{},"lastRevision":{},"source":{}}})"
                        "\n",
-                       range.first, range.last, range.source.empty() ? "null" : go_quote(range.source));
+                       range.first, range.last, range.source.empty() ? "null" : json_quote(range.source));
   if (!range.source.empty())
     return fmt::format("Searched revisions {} to {} in the {}.\n", range.first, range.last, range.source);
   return fmt::format("Not searched: revisions {} to {} are {}.\n", range.first, range.last, range.gap);
@@ -54,7 +66,7 @@ std::string coverage_line(const history::SearchedRange& range, bool is_json) {
 
 void show_history(CommandContext& session, HistoryOptions& options, const std::string& key) {
   const bool is_json = session.format() == Format::json;
-  const kv_syntax::KeyArguments range = kv_syntax::key_range({key}, {.prefix = options.is_prefix});
+  const kv_syntax::KeyArguments range = kv_syntax::key_range({parse_printed(key)}, {.prefix = options.is_prefix});
   const history::HistoryQuery query{.key = range.key,
                                     .range_end = range.end,
                                     .since = parse_since(options.since, options.backup),
@@ -91,7 +103,6 @@ cli::Command history_command(CommandContext& session) {
       .run = [&session, options](const cli::Arguments& arguments) {
         if (arguments.size() != 1) refuse_arguments("history needs one key");
         if (session.format() != Format::simple && session.format() != Format::json) refuse_format(session.format());
-        session.skip_leaderless_endpoints();
         show_history(session, *options, arguments[0]);
       }};
   for (cli::Flag& flag : options->backup.store_flags()) command.flags.push_back(std::move(flag));

@@ -8,9 +8,10 @@
 #include "absl/strings/ascii.h"
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
+#include "apps/holdfastctl/delete_guard.h"
 #include "apps/offline/du_command.h"
 #include "base/errors.h"
-#include "base/text.h"
+#include "base/quoting.h"
 #include "fmt/format.h"
 #include "kubernetes/value_text.h"
 #include "kv_syntax/kv_requests.h"
@@ -60,8 +61,7 @@ void get(CommandContext& session, const kv_syntax::GetOptions& options, const De
   pb::RangeResponse response = options.stream ? get_in_parts(session, request) : session.call(request);
   if (decode.decodes)  // a key must not control the terminal either
     for (auto& pair : *response.mutable_kvs())
-      if (std::string quoted = go_quote(pair.key()); quoted.size() != pair.key().size() + 2)
-        pair.set_key(std::move(quoted));
+      if (printable_text(pair.key()) != pair.key()) pair.set_key(quote_text(pair.key()));
   if (decode.decodes && !options.keys_only)
     decode_values(response, decode.shows_secrets ? kubernetes::Secrets::shown : kubernetes::Secrets::hidden);
   const Show show = options.values_only ? Show::value : Show::key_and_value;
@@ -114,13 +114,21 @@ cli::Command delete_command(CommandContext& session) {
   command.usage = "del [options] <key> [range_end]";
   command.summary = "Delete a key or a range of keys";
   command.description =
-      "Delete a key, or all keys from <key> up to but not including [range_end], and print the number of deleted keys.";
+      "Delete a key, or all keys from <key> up to but not including [range_end], and print the number of deleted keys. "
+      "In a terminal, the command asks before it deletes all keys.";
   command.group = kKeyValueGroup;
   command.flags = kv_syntax::delete_flags(*options);
-  command.run = [&session, options](const cli::Arguments& arguments) {
+  const auto yes = std::make_shared<bool>(false);
+  command.flags.emplace_back("yes", yes.get(), "delete all keys without the confirmation prompt");
+  command.run = [&session, options, yes](const cli::Arguments& arguments) {
     CommandDialog dialog;
-    session.show(kv_syntax::delete_request(*options, arguments, dialog),
-                 [&](const pb::DeleteRangeResponse& response) { return simple_text(response, session.options().hex); });
+    const pb::DeleteRangeRequest request = kv_syntax::delete_request(*options, arguments, dialog);
+    require_format<pb::DeleteRangeResponse>(session.format());
+    DeleteGuard guard(session);
+    if (!*yes) guard.check(request);
+    const pb::DeleteRangeResponse response = session.call(request);
+    session.print(response, [&] { return simple_text(response, session.options().hex); });
+    guard.report(response, response.header().revision());
   };
   command.complete = [&session](const cli::Arguments&, const std::string& typed) { return list_keys(session, typed); };
   return command;
@@ -202,8 +210,13 @@ For example, this creates a key that doesn't exist yet, and otherwise shows it:
     if (!arguments.empty()) refuse_arguments("txn command does not accept argument");
     session.client();  // checks the options, and reads the password before the input
     CommandDialog dialog;
-    session.show(kv_syntax::read_txn_script(*interactive, dialog),
-                 [&](const pb::TxnResponse& response) { return simple_text(response, session.options().hex); });
+    const pb::TxnRequest request = kv_syntax::read_txn_script(*interactive, dialog);
+    require_format<pb::TxnResponse>(session.format());
+    DeleteGuard guard(session);
+    guard.check(request);
+    const pb::TxnResponse response = session.call(request);
+    session.print(response, [&] { return simple_text(response, session.options().hex); });
+    guard.report(response);
   };
   return command;
 }

@@ -9,9 +9,12 @@
 #include "apps/holdfastctl/terminal.h"
 #include "apps/offline/snapshot_commands.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
+#include "doctor/diagnosis.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
+#include "kv_syntax/kv_requests.h"
 #include "os/posix_file_system.h"
 
 namespace holdfast::ctl {
@@ -55,7 +58,7 @@ void defragment(CommandContext& session, bool cluster) {
     absl::Status done;
     {
       ProgressLine progress;
-      progress.show(fmt::format("Defragmenting {} ({} of {})", endpoints[i], i + 1, endpoints.size()));
+      progress.show(fmt::format("Defragmenting {} ({} of {})", escape_controls(endpoints[i]), i + 1, endpoints.size()));
       done =
           session.client()
               .call(pb::DefragmentRequest(), {.timeout = session.options().command_timeout, .endpoint = endpoints[i]})
@@ -63,13 +66,14 @@ void defragment(CommandContext& session, bool cluster) {
     }
     const std::string took = go_duration(std::chrono::steady_clock::now() - began);
     if (done.ok()) {
-      write(fmt::format("Finished defragmenting etcd member[{}]. took {}\n", endpoints[i], took));
+      write(fmt::format("Finished defragmenting etcd member[{}]. took {}\n", shown(endpoints[i]), took));
       continue;
     }
     ++failures;
-    fmt::print(stderr, "Failed to defragment etcd member[{}]. took {}. ({})\n", endpoints[i], took, error_text(done));
+    fmt::print(stderr, "Failed to defragment etcd member[{}]. took {}. ({})\n", escape_controls(endpoints[i]), took,
+               error_text(done));
     if (const std::string reason = client::connection_error(done); !reason.empty())
-      fmt::print(stderr, "Can't connect: {}\n", reason);
+      fmt::print(stderr, "Can't connect: {}\n", escape_controls(reason));
     else if (absl::IsDeadlineExceeded(done))
       fmt::print(stderr, "The member continues to defragment. For a large database, raise --command-timeout.\n");
   }
@@ -78,7 +82,7 @@ void defragment(CommandContext& session, bool cluster) {
 
 void move_leader(CommandContext& session, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("move-leader command needs 1 argument");
-  const auto target = cli::parse_uint(arguments[0], 16);
+  const auto target = cli::parse_uint(hex_member_id(arguments[0]), 16);
   if (!target.ok()) refuse_arguments(std::string(message(target.status())), "Run `member list` to see the IDs.");
   require_format<pb::MoveLeaderResponse>(session.format());
   client::CallOptions options = session.short_call();
@@ -218,14 +222,19 @@ class PartFile {
     size_ += bytes.size();
   }
 
-  // A member without checksums, such as etcd, sends what it has.
-  void check() {
+  // A member without checksums, such as etcd, sends what it has. A proxy may have asked another member for the snapshot
+  // than for the revision.
+  void check(Revision acknowledged) {
     utl::Console console;
     const auto database = backend::open_database_file(files_, path_);
     const absl::Status status =
         database.ok() ? recovery::check_records(console.environment(), **database) : database.status();
     if (absl::IsDataLoss(status))
       fail(fmt::format("the snapshot couldn't be restored: {}", message(status)), "Save one from another member.");
+    if (database.ok() && !recovery::has_reached(**database, acknowledged).value_or(true))
+      fail(fmt::format("the snapshot lacks acknowledged writes: the cluster had reached revision {}",
+                       acknowledged.value),
+           "Set --endpoints to a member instead of a proxy or a load balancer.");
   }
 
   void rename(const std::string& target) {
@@ -253,19 +262,31 @@ bool is_stream(const std::string& path) {
   return !S_ISREG(target.st_mode) || is_stdout || path.starts_with("/dev/fd/");
 }
 
+// Waits until the member has applied every acknowledged write. Returns a revision that the snapshot must have.
+Revision wait_until_current(CommandContext& session) {
+  pb::RangeRequest request;
+  request.set_key("health");
+  request.set_count_only(true);
+  const auto read = session.client().call(request, session.short_call());
+  if (read.ok()) return Revision(read->header().revision());
+  const absl::Status& status = read.status();
+  if (is(status, EtcdError::permission_denied)) {  // a member checks that after it has caught up
+    const auto member = session.client().call(pb::StatusRequest(), session.short_call());
+    return Revision(member.value_or(pb::StatusResponse()).header().revision());
+  }
+  if (doctor::is_refusal(status) || !client::connection_error(status).empty())
+    session.fail(status, cli::kExitInterrupted);
+  fail(fmt::format("can't confirm that this member has every acknowledged write: {}", error_text(status)),
+       "Choose a voting member that has a quorum. To save this member's data as it is, add --consistency=s.");
+}
+
 // Passes the chunks of a snapshot to `take`, and checks their hash. Returns the server's version, if it reports it.
 std::string download(CommandContext& session, const std::function<void(std::string_view)>& take) {
   // A server may need minutes for the first chunk of a large database.
   constexpr env::Duration kSilenceMax = std::chrono::minutes(10);
-  // Without --command-timeout, a large database may take as long as it needs. But a member must respond.
-  client::CallOptions options;
-  if (session.is_set("command-timeout")) {
-    options = session.short_call();
-  } else if (const absl::Status status = session.client().call(pb::StatusRequest(), session.short_call()).status();
-             absl::IsDeadlineExceeded(status)) {
-    session.fail(status, cli::kExitInterrupted);
-  }
-  auto stream = session.client().snapshot(options);
+  // Without --command-timeout, a large database may take as long as it needs.
+  auto stream =
+      session.client().snapshot(session.is_set("command-timeout") ? session.short_call() : client::CallOptions());
   pb::SnapshotResponse piece;
   std::string version;
   uint64_t bytes = 0;
@@ -303,20 +324,29 @@ void save_to_stream(CommandContext& session, const std::string& path) {
   fmt::print(stderr, "Snapshot written. Its checksum is valid; run `snapshot status` to verify its records too.\n");
 }
 
-void save(CommandContext& session, const cli::Arguments& arguments) {
+// A snapshot has no timeout, but a member must respond.
+void require_response(CommandContext& session) {
+  const absl::Status status = session.client().call(pb::StatusRequest(), session.short_call()).status();
+  if (absl::IsDeadlineExceeded(status)) session.fail(status, cli::kExitInterrupted);
+  fmt::print(stderr, "With --consistency=s, the snapshot may lack acknowledged writes.\n");
+}
+
+void save(CommandContext& session, const std::string& consistency, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("snapshot save expects one argument <filename>");
   const std::vector<std::string>& endpoints = session.options().endpoints;
   if (endpoints.size() != 1)
     fail(fmt::format("snapshot must be requested to one selected node, not multiple [{}]", fmt::join(endpoints, " ")),
          "Choose one with --endpoints.");
-  session.client();
+  const bool may_be_stale = kv_syntax::is_serializable(consistency);
+  if (may_be_stale) require_response(session);
+  const Revision acknowledged = may_be_stale ? Revision(0) : wait_until_current(session);
   if (is_stream(arguments[0])) return save_to_stream(session, arguments[0]);
   PartFile part(arguments[0]);
   const std::string version = download(session, [&](std::string_view bytes) { part.write(bytes); });
-  part.check();
+  part.check(acknowledged);
   part.rename(arguments[0]);
-  write(fmt::format("Snapshot saved at {}\n{}", arguments[0],
-                    version.empty() ? "" : fmt::format("Server version {}\n", version)));
+  write(fmt::format("Snapshot saved at {}\n{}", shown(arguments[0]),
+                    version.empty() ? "" : fmt::format("Server version {}\n", shown(version))));
 }
 
 // As in etcdctl 3.5, the last release with this command: the "keys" are all records, and there is no version.
@@ -335,6 +365,7 @@ void show_snapshot(CommandContext& session, const cli::Arguments& arguments) {
 }  // namespace
 
 cli::Command snapshot_command(CommandContext& session) {
+  const auto consistency = std::make_shared<std::string>("l");  // shared by the flag and the function
   cli::Command command;
   command.usage = "snapshot <subcommand>";
   command.summary = "Save, verify or restore a snapshot";
@@ -343,10 +374,13 @@ cli::Command snapshot_command(CommandContext& session) {
       {.usage = "save <filename>",
        .summary = "Save a snapshot of a member's database to a file",
        .description =
-           "Save a snapshot of one member's database. You can restore it with holdfastutl or etcdutl. The file gets "
+           "Save a snapshot of one member's database, with every write that was acknowledged before the command began. "
+           "You can restore it with holdfastutl or etcdutl. The file gets "
            "its final name only after it is complete and verified. Use - as the file name to write to standard output.",
-       .run = [&session](const cli::Arguments& arguments) { save(session, arguments); }},
-      utl::restore_command(),
+       .flags = {{"consistency", consistency.get(),
+                  "l (linearizable) or s (serializable: needs no quorum and works on a learner, possibly stale)"}},
+       .run = [&session, consistency](const cli::Arguments& arguments) { save(session, *consistency, arguments); }},
+      utl::restore_command(session.program()),
       {.usage = "status <filename>",
        .summary = "Check a snapshot and show its hash, revision, number of records and size",
        .run = [&session](const cli::Arguments& arguments) { show_snapshot(session, arguments); }}};

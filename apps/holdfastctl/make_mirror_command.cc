@@ -8,6 +8,7 @@
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
 #include "base/mutex.h"
+#include "base/quoting.h"
 #include "fmt/format.h"
 #include "recipes/mirror.h"
 
@@ -119,7 +120,7 @@ class Destination {
       is_connected_ = reason.empty();
       if (!is_connected_ && !has_warned) {
         has_warned = true;
-        fmt::print(stderr, "Waiting for the destination: {}\n", reason);
+        fmt::print(stderr, "Waiting for the destination: {}\n", escape_controls(reason));
       }
     }
   }

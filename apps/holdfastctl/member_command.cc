@@ -7,9 +7,9 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/session_members.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "base/url.h"
-#include "cli/table.h"
 #include "doctor/member_replacement.h"
 #include "fmt/format.h"
 #include "kv_syntax/kv_requests.h"
@@ -36,7 +36,7 @@ google::protobuf::RepeatedPtrField<std::string> peer_urls_of(const std::string& 
 
 uint64_t only_member(const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("member ID is not provided", "Run `member list` to see the IDs.");
-  return parse_member(arguments[0]);
+  return parse_member(hex_member_id(arguments[0]));
 }
 
 void add(CommandContext& session, const MemberOptions& options, const cli::Arguments& arguments) {
@@ -89,12 +89,12 @@ void replace(CommandContext& session, const MemberOptions& options, const cli::A
                      "Run `member list` to see the members.");
   const auto urls = peer_urls_of(options.peer_urls);
   SessionMembership calls(session);
-  const doctor::Replacement plan =
-      session.result(doctor::plan_replacement(calls, {.old_text = arguments[0],
-                                                      .old_id = cli::parse_uint(arguments[0], 16).value_or(0),
-                                                      .name = arguments[1],
-                                                      .peer_urls = {urls.begin(), urls.end()},
-                                                      .program = session.program()}));
+  const doctor::Replacement plan = session.result(
+      doctor::plan_replacement(calls, {.old_text = parse_printed(arguments[0]),
+                                       .old_id = cli::parse_uint(hex_member_id(arguments[0]), 16).value_or(0),
+                                       .name = parse_printed(arguments[1]),
+                                       .peer_urls = {urls.begin(), urls.end()},
+                                       .program = session.program()}));
   write(doctor::plan_text(plan));
   if (!options.yes) cli::confirm("Continue?");
   CommandDialog dialog;
@@ -107,14 +107,16 @@ void print_members(CommandContext& session, const MemberOptions& options) {
   pb::MemberListRequest request;
   request.set_linearizable(!kv_syntax::is_serializable(options.consistency));
   const pb::MemberListResponse response = session.call(request);
+  const bool is_read_by_person = session.format() == Format::table || is_output_terminal();
   std::vector<std::vector<std::string>> rows;
   for (const pb::Member& member : response.members())
-    rows.push_back({fmt::format("{:x}", member.id()), member.name().empty() ? "unstarted" : "started", member.name(),
+    rows.push_back({fmt::format("{:x}", member.id()), member.name().empty() ? "unstarted" : "started",
+                    is_read_by_person ? printable_text(member.name()) : member.name(),
                     absl::StrJoin(member.peerurls(), ","), absl::StrJoin(member.clienturls(), ","),
                     fmt::format("{}", member.islearner())});
   if (session.format() == Format::table)
-    return write(cli::table({"ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"}, rows));
-  session.print(response, [&] { return cli::comma_separated(rows); });
+    return write(table_text({"ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"}, rows));
+  session.print(response, [&] { return rows_text(rows); });
 }
 
 }  // namespace

@@ -1,10 +1,13 @@
 #include "apps/holdfastctl/output.h"
 
+#include <unistd.h>
+
 #include <array>
 #include <iterator>
 #include <vector>
 
 #include "absl/strings/escaping.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "cli/command_tree.h"
 #include "fmt/format.h"
@@ -17,14 +20,39 @@ namespace {
 
 constexpr std::array<std::string_view, 5> kFormats = {"simple", "fields", "json", "protobuf", "table"};
 
-std::string bytes_text(const std::string& bytes, bool hex) {
-  if (!hex) return bytes;
+std::string bytes_text(const std::string& bytes, bool hex, std::string_view allowed_controls = "") {
+  if (!hex) return is_output_terminal() ? escape_controls(bytes, allowed_controls) : bytes;
   std::string text;
   for (const char c : bytes) fmt::format_to(std::back_inserter(text), "\\x{:02x}", static_cast<uint8_t>(c));
   return text;
 }
 
 }  // namespace
+
+bool is_output_terminal() {
+  static const bool is_terminal = isatty(STDOUT_FILENO) == 1;
+  return is_terminal;
+}
+
+std::string shown(std::string_view text) { return is_output_terminal() ? escape_controls(text) : std::string(text); }
+
+std::string etcdctl_json(std::string_view text) {
+  std::string out;
+  json::append_string(out, text);
+  return is_output_terminal() ? escape_json_controls(std::move(out)) : out;
+}
+
+std::string table_text(const std::vector<std::string>& titles, cli::Rows rows) {
+  for (std::vector<std::string>& row : rows)
+    for (std::string& cell : row) cell = escape_controls(cell);
+  return cli::table(titles, rows);
+}
+
+std::string rows_text(cli::Rows rows) {
+  for (std::vector<std::string>& row : rows)
+    for (std::string& cell : row) cell = shown(cell);
+  return cli::comma_separated(rows);
+}
 
 Format parse_format(std::string_view name) {
   for (size_t i = 0; i < kFormats.size(); ++i)
@@ -40,7 +68,7 @@ void refuse_format(Format format) {
 
 std::string pair_text(const mvccpb::KeyValue& pair, bool hex, Show show) {
   const std::string key = show == Show::value ? "" : bytes_text(pair.key(), hex) + "\n";
-  return key + bytes_text(pair.value(), hex) + "\n";
+  return key + bytes_text(pair.value(), hex, kLayoutControls) + "\n";
 }
 
 std::string simple_text(const pb::RangeResponse& response, bool hex, Show show) {
@@ -207,12 +235,6 @@ namespace {
 using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
 
-std::string in_quotes(std::string_view text) {
-  std::string out;
-  json::append_string(out, text);
-  return out;
-}
-
 std::string message_json(const Message& message, bool hex);
 
 // Reads a single field, or the element `at` of a repeated one.
@@ -230,7 +252,7 @@ class Value {
       case FieldDescriptor::CPPTYPE_STRING: {
         const std::string text = one ? r.GetString(message_, &field_) : r.GetRepeatedString(message_, &field_, at_);
         return field_.type() == FieldDescriptor::TYPE_BYTES ? fmt::format("\"{}\"", absl::Base64Escape(text))
-                                                            : in_quotes(text);
+                                                            : etcdctl_json(text);
       }
       case FieldDescriptor::CPPTYPE_INT64:
         return fmt::format("{}", r.GetInt64(message_, &field_));
@@ -307,7 +329,7 @@ std::string json_text(const Message& response, bool hex) {
 
 std::string json_text(const pb::LeaseGrantResponse& response, bool) {
   return fmt::format("{{{}\"ID\":{},\"TTL\":{},\"Error\":{}}}", open_header(response.header()), response.id(),
-                     response.ttl(), in_quotes(response.error()));
+                     response.ttl(), etcdctl_json(response.error()));
 }
 
 std::string json_text(const pb::LeaseKeepAliveResponse& response, bool) {
@@ -332,7 +354,7 @@ std::string json_text(const pb::WatchResponse& response, bool) {
   return fmt::format(
       "{{\"Header\":{},\"Events\":{},\"CompactRevision\":{},\"Canceled\":{},\"Created\":{},\"CancelReason\":{}}}",
       message_json(response.header(), false), list_json(response, events, false), response.compact_revision(),
-      response.canceled(), response.created(), in_quotes(response.cancel_reason()));
+      response.canceled(), response.created(), etcdctl_json(response.cancel_reason()));
 }
 
 }  // namespace holdfast::ctl

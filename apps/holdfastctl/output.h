@@ -1,4 +1,5 @@
-// Formats responses for --write-out, byte for byte like etcdctl (CTL-06..10).
+// Formats responses for --write-out, byte for byte like etcdctl (CTL-06..10). Only in a terminal, controls in users'
+// text are escaped (base/quoting.h).
 #pragma once
 
 #include <concepts>
@@ -6,11 +7,18 @@
 #include <string>
 #include <string_view>
 
+#include "cli/table.h"
 #include "rpc.pb.h"
 
 namespace holdfast::ctl {
 
 namespace pb = etcdserverpb;
+
+bool is_output_terminal();
+// Returns a key, a name or a message for one line of etcdctl's output. Controls are escaped only in a terminal.
+std::string shown(std::string_view text);
+// Returns a JSON string as etcdctl writes it. A terminal gets further escapes.
+std::string etcdctl_json(std::string_view text);
 
 // Format "fields": lines with a name and a value (CTL-08). `hex` prints IDs in hexadecimal. Responses without a
 // function here can't be printed in this format.
@@ -84,6 +92,10 @@ std::string to_text(const Response& response, Format format, bool hex, const std
   }
   return json_text(response, hex) + "\n";
 }
+
+// Formats rows as a table, or with commas for the format "simple".
+std::string table_text(const std::vector<std::string>& titles, cli::Rows rows);
+std::string rows_text(cli::Rows rows);
 
 // Texts for the format "simple", in which --hex escapes all bytes.
 enum class Show : uint8_t { key_and_value, value };

@@ -1,7 +1,7 @@
 // `holdfastctl quota list` shows the prefix rules that a member enforces, and how full they are.
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/offline/du_command.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -17,18 +17,17 @@ std::string quota_line(const QuotaRule& rule) {
   if (rule.is_reserved()) notes.emplace_back("reserved");
   if (rule.only_warns()) notes.emplace_back("only warns");
   if (rule.pattern().contains('*') && !rule.fullest_prefix().empty())
-    notes.push_back("fullest: " + utl::printable_key(rule.fullest_prefix()));
-  if (!rule.problem().empty()) notes.push_back(rule.problem());
+    notes.push_back("fullest: " + printable_text(rule.fullest_prefix()));
+  if (!rule.problem().empty()) notes.push_back(escape_controls(rule.problem()));
   return fmt::format("{:>7} {:>7} {:>7} {:>6}  {}{}\n", human_bytes(rule.bytes()),
                      rule.limit_bytes() < 0 ? "-" : human_bytes(rule.limit_bytes()), rule.refusals(), rule.weight(),
-                     rule.pattern(), notes.empty() ? "" : fmt::format("  ({})", fmt::join(notes, "; ")));
+                     printable_text(rule.pattern()),
+                     notes.empty() ? "" : fmt::format("  ({})", fmt::join(notes, "; ")));
 }
 
 std::string quota_json(const QuotaRule& rule) {
-  std::string text = R"({"pattern":)";
-  append_json_string(text, rule.pattern());
-  append_json_string(text += R"(,"fullest_prefix":)", utl::printable_key(rule.fullest_prefix()));
-  append_json_string(text += R"(,"problem":)", rule.problem());
+  std::string text = fmt::format(R"({{"pattern":{},"fullest_prefix":{},"problem":{})", json_quote(rule.pattern()),
+                                 json_quote(printable_text(rule.fullest_prefix())), json_quote(rule.problem()));
   if (rule.limit_bytes() >= 0) text += fmt::format(R"(,"limit_bytes":{})", rule.limit_bytes());
   return text + fmt::format(R"(,"used_bytes":{},"refusals":{},"weight":{},"reserved":{},"only_warns":{}}})",
                             rule.bytes(), rule.refusals(), rule.weight(), rule.is_reserved(), rule.only_warns());
@@ -53,7 +52,8 @@ void list_quotas(CommandContext& session, const cli::Arguments& arguments) {
   else
     write(fmt::format("   USED   LIMIT REFUSED WEIGHT  RULE\n{}", fmt::join(rules, "")));
   if (!member.rules_error().empty())
-    throw cli::Exit{cli::kExitError, "the member can't use its --prefix-quotas-file: " + member.rules_error(),
+    throw cli::Exit{cli::kExitError,
+                    "the member can't use its --prefix-quotas-file: " + escape_controls(member.rules_error()),
                     "Its last valid rules stay in force."};
 }
 

@@ -4,6 +4,7 @@
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "doctor/scrub_progress.h"
 #include "fmt/format.h"
 
@@ -45,12 +46,13 @@ void scrub_endpoints(CommandContext& session, const ScrubOptions& options) {
   for (const auto& [endpoint, earlier] : states) {
     const absl::StatusOr<std::string> line = scrub_endpoint(session, options, endpoint, earlier);
     if (line.ok()) {
-      write(*line);
+      write(escape_controls(*line, "\n"));
       continue;
     }
     has_failed = true;
     const std::string reason = client::connection_error(line.status());
-    fmt::print(stderr, "Failed to scrub {}: {}.\n", endpoint, reason.empty() ? message(line.status()) : reason);
+    fmt::print(stderr, "Failed to scrub {}: {}.\n", escape_controls(endpoint),
+               escape_controls(reason.empty() ? message(line.status()) : reason));
   }
   if (has_failed) throw cli::Exit{cli::kExitError, "", ""};
 }

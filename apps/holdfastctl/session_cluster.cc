@@ -2,6 +2,7 @@
 
 #include "apps/holdfastctl/cluster_report.h"
 #include "base/errors.h"
+#include "doctor/diagnosis.h"
 
 namespace holdfast::ctl {
 
@@ -22,11 +23,29 @@ class SessionWatch final : public history::ChangeStream {
   client::Stream<pb::WatchResponse> stream_;
 };
 
+// Returns the first endpoint that can serve linearizable requests, or else the first one.
+std::string first_serving_endpoint(CommandContext& session) {
+  const std::vector<std::string>& endpoints = session.options().endpoints;
+  client::Client& client = session.client();  // exits without endpoints
+  if (endpoints.size() == 1) return endpoints.front();
+  // The first round doesn't wait long for a member that is down.
+  for (const env::Duration timeout : {env::Duration(std::chrono::seconds(1)), session.options().command_timeout})
+    for (const std::string& endpoint : endpoints) {
+      const auto status = client.call(pb::StatusRequest(), {.timeout = timeout, .endpoint = endpoint});
+      if (status.ok() ? status->leader() != 0 && !status->islearner() : doctor::is_refusal(status.status()))
+        return endpoint;
+    }
+  return endpoints.front();
+}
+
 }  // namespace
 
 history::PastSources SessionCluster::sources(utl::BackupAccess& access, bool asks_all_members) {
+  const std::string endpoint = first_serving_endpoint(session_);
+  session_.client().set_endpoints({endpoint});
   return {.cluster = *this,
           .dialog = dialog_,
+          .endpoint = endpoint,
           .endpoints = session_.options().endpoints,
           .timeout = session_.options().command_timeout,
           .asks_all_members = asks_all_members,

@@ -10,7 +10,7 @@ namespace holdfast::ctl {
 class SessionCluster final : public history::LiveCluster {
  public:
   explicit SessionCluster(CommandContext& session) : session_(session) {}
-  // This object and `access` must outlive the result.
+  // Restricts the session's client to one endpoint. This object and `access` must outlive the result.
   history::PastSources sources(utl::BackupAccess& access, bool asks_all_members);
 
   absl::StatusOr<pb::RangeResponse> range(const pb::RangeRequest& request) override;

@@ -4,18 +4,19 @@
 
 #include <algorithm>
 #include <csignal>
+#include <cstdio>
+#include <cstdlib>
 #include <future>
 #include <map>
 #include <memory>
 #include <set>
 
-#include "absl/strings/escaping.h"
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/offline/du_command.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "fmt/format.h"
-#include "json/reader.h"
 
 namespace holdfast::ctl {
 
@@ -75,8 +76,9 @@ struct TopTable {
 
   bool has(size_t column) const { return kTopColumns[column].in == TopIn::both || kTopColumns[column].in == kind; }
   void add(const TopRow& row, double seconds) {
-    auto line = std::ranges::find(lines, row.name(), &TopLine::name);
-    if (line == lines.end()) line = lines.insert(line, {row.name(), row.example()});
+    const std::string name = escape_controls(row.name());
+    auto line = std::ranges::find(lines, name, &TopLine::name);
+    if (line == lines.end()) line = lines.insert(line, {name, escape_controls(row.example())});
     for (size_t i = 0; i < line->values.size(); ++i) {
       const TopColumn& column = kTopColumns[i];
       const double divisor = column.unit == TopUnit::number ? 1 : column.unit == TopUnit::microseconds ? 1e6 : seconds;
@@ -115,7 +117,8 @@ std::string findings_text(const std::vector<holdfastpb::Finding>& findings, size
   for (size_t line = 0; line < findings.size() && findings[line].severity() != "note"; ++line) {
     if (line == kLinesMax) return text + "holdfastctl doctor shows further findings.\n";
     const holdfastpb::Finding& each = findings[line];
-    text += fmt::format("{:.{}}\n", fmt::format("{} {}: {}", each.severity(), each.id(), each.problem()), width);
+    text += fmt::format("{:.{}}\n",
+                        escape_controls(fmt::format("{} {}: {}", each.severity(), each.id(), each.problem())), width);
   }
   return text;
 }
@@ -143,7 +146,7 @@ TopFrame request_frame(CommandContext& session, const std::vector<std::string>& 
 }
 
 std::string top_error(const std::string& endpoint, const absl::Status& status) {
-  return endpoint + ": " +
+  return escape_controls(endpoint) + ": " +
          (absl::IsUnimplemented(status) ? "only Holdfast members report traffic by prefix and client"
                                         : error_text(status));
 }
@@ -162,20 +165,6 @@ std::string fitted(std::string_view name, size_t width) {
   name.remove_prefix(name.size() - width + 2);
   while (!name.empty() && utf8_length(name) == 0) name.remove_prefix(1);
   return fmt::format("..{:<{}}", name, width - 2);
-}
-
-// Reverses go_quote(). In C, a \x also takes the digits after its two.
-std::string unescaped(std::string_view name) {
-  std::string bytes;
-  for (size_t length = 0; !name.empty(); name.remove_prefix(std::min(length, name.size()))) {
-    length = name.starts_with("\\x")   ? 4
-             : name.starts_with("\\u") ? 6
-             : name.starts_with("\\U") ? 10
-             : name[0] == '\\'         ? 2
-                                       : 1;
-    if (std::string piece; absl::CUnescape(std::string(name.substr(0, length)), &piece)) bytes += piece;
-  }
-  return bytes;
 }
 
 struct TopLayout {
@@ -235,7 +224,7 @@ std::string top_json(const TopFrame& frame) {
   std::string text = fmt::format(R"({{"members":{},"errors":[)", frame.members.size());
   for (const auto& [endpoint, status] : frame.errors) {
     if (text.back() != '[') text += ',';
-    json::append_string(text, top_error(endpoint, status));
+    text += json_quote(top_error(endpoint, status));
   }
   text += R"(],"findings":[)";
   for (const holdfastpb::Finding& finding : frame.findings)
@@ -244,14 +233,14 @@ std::string top_json(const TopFrame& frame) {
     text += table->kind == TopIn::clients ? R"(],"clients":[)" : R"(],"prefixes":[)";
     for (const TopLine& line : table->lines) {
       text += text.back() == '[' ? R"({"name":)" : R"(,{"name":)";
-      json::append_string(text, line.name);
-      if (!line.example.empty()) json::append_string(text += R"(,"example":)", line.example);
+      text += json_quote(line.name);
+      if (!line.example.empty()) text += R"(,"example":)" + json_quote(line.example);
       for (size_t i = 0; i < line.values.size(); ++i)
         if (table->has(i)) text += fmt::format(R"(,"{}":{:.9g})", kTopColumns[i].name, line.values[i]);
       text += '}';
     }
   }
-  return text + "]}\n";
+  return escape_json_controls(text + "]}\n");
 }
 
 winsize screen_size() {
@@ -268,13 +257,19 @@ TopFrame sorted_frame(TopFrame frame, size_t order, uint64_t limit) {
   return frame;
 }
 
+// Unlike write(), passes escape sequences to the terminal.
+void draw(std::string_view text) {
+  if (std::fwrite(text.data(), 1, text.size(), stdout) != text.size() || std::fflush(stdout) != 0)
+    std::_Exit(cli::kExitOutput);
+}
+
 // Shows the frames in a terminal, and handles keystrokes. Requests are counted only by short prefixes, so within one,
 // it shows how fast the revisions of each nested prefix grow.
 class TopScreen {
  public:
   TopScreen(CommandContext& session, const TopOptions& options, size_t order)
       : session_(session), options_(options), order_(order) {}
-  ~TopScreen() { write(kClearLine); }
+  ~TopScreen() { draw(kClearLine); }
 
   // Returns false if the user quits.
   bool show(TopFrame frame, env::Duration time) {
@@ -283,8 +278,8 @@ class TopScreen {
     for (const auto end = session_.client().now() + time;;) {
       constexpr const char* kClearScreen = "\x1b[H\x1b[J";
       const winsize size = screen_size();
-      write(kClearScreen + (path_.empty() ? traffic_text(size) : prefix_text(size)) +
-            (keyboard_.is_active() ? "q quit  s sort  arrows move  Enter open  Esc back\r" : ""));
+      draw(kClearScreen + (path_.empty() ? traffic_text(size) : prefix_text(size)) +
+           (keyboard_.is_active() ? "q quit  s sort  arrows move  Enter open  Esc back\r" : ""));
       const char key = keyboard_.next(end - session_.client().now());
       if (key == 'q') return false;
       follow(key);
@@ -329,7 +324,7 @@ class TopScreen {
   void read_prefix() {
     if (path_.empty()) return;
     std::string prefix;  // "(other)" and "(no prefix)" open all keys
-    if (path_.back().ends_with('/')) prefix = unescaped(path_.back());
+    if (path_.back().ends_with('/')) prefix = path_.back();
     const auto usage =
         session_.client().call(utl::DuOptions{1, 1000, 0}.request(prefix), session_.short_call(frame_.endpoint));
     prefix_error_ = usage.status();
@@ -337,7 +332,7 @@ class TopScreen {
     const std::vector<PrefixLine> before = std::exchange(prefix_lines_, {});
     if (!usage.ok()) return;
     for (const holdfastpb::UsageRow& row : usage->rows()) {
-      const std::string name = utl::printable_key(row.name());
+      const std::string name = printable_text(row.name());
       const auto old = std::ranges::find(before, name, &PrefixLine::name);
       const int64_t changes = old == before.end() ? 0 : std::max<int64_t>(row.revisions() - old->revisions, 0);
       prefix_lines_.push_back({name,
@@ -387,7 +382,7 @@ class TopScreen {
   // Created before the client's threads.
   const Interruption interruption_{[this] {
     keyboard_.restore();
-    write(kClearLine);
+    draw(kClearLine);
     _exit(128 + SIGINT);
   }};
   size_t order_, prefix_order_ = 0;

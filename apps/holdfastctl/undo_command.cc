@@ -1,6 +1,7 @@
 // `holdfastctl undo` reverts keys or a Kubernetes namespace to an earlier state, using ordinary transactions.
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/session_cluster.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "history/undo.h"
@@ -27,8 +28,9 @@ backup::RestoreTarget undo_target(const utl::BackupAccess& access) {
 }
 
 void run_undo(CommandContext& session, UndoFlags& flags) {
+  for (auto* names : {&flags.undo.selection.keys, &flags.undo.selection.prefixes})
+    for (std::string& name : *names) name = parse_printed(name);
   utl::expect(flags.undo.check());
-  session.skip_leaderless_endpoints();
   SessionCluster cluster(session);
   const history::PastSources sources = cluster.sources(flags.backup, flags.cluster);
   history::KeysAtRevision past = session.result(history::KeysAtRevision::current(sources, flags.undo.first_key()));
@@ -49,8 +51,10 @@ cli::Command undo_command(CommandContext& session) {
           "The command shows the changes and asks for confirmation. It applies them as ordinary writes in several "
           "transactions, so they aren't atomic. Nothing is deleted without --delete-new.",
       .group = kKeyValueGroup,
-      .flags = {{"exact-key", &options->undo.selection.keys, "revert this `KEY`; can be repeated"},
-                {"prefix", &options->undo.selection.prefixes, "revert the keys with this `PREFIX`; can be repeated"},
+      .flags = {{"exact-key", &options->undo.selection.keys,
+                 "revert this `KEY`, as `history` prints it; can be repeated"},
+                {"prefix", &options->undo.selection.prefixes,
+                 "revert the keys with this `PREFIX`, or all keys if it is empty; can be repeated"},
                 {"pattern", &options->undo.selection.patterns,
                  "revert the keys that match this `GLOB`, in which * and ? don't match a slash; can be repeated"},
                 {"namespace", &options->undo.name_space,

@@ -1,4 +1,5 @@
 #include "apps/holdfastctl/ctl_commands.h"
+#include "base/quoting.h"
 #include "config/build_info.h"
 #include "fmt/format.h"
 #include "kv_syntax/kv_requests.h"
@@ -18,6 +19,14 @@ client::ResponseTo<Request> send_request(CommandContext& session, const Request&
   return session.client().call(request, {.timeout = kTimeout}).value_or(client::ResponseTo<Request>());
 }
 
+// The shell would insert them into the command line as they are.
+std::vector<std::string> without_unsafe_words(std::vector<std::string> words) {
+  std::erase_if(words, [](const std::string& word) {
+    return has_controls(word) || word.find_first_of("$`;&|<>()\"'\\!") != std::string::npos;
+  });
+  return words;
+}
+
 }  // namespace
 
 std::vector<std::string> list_keys(CommandContext& session, const std::string& prefix) {
@@ -30,14 +39,14 @@ std::vector<std::string> list_keys(CommandContext& session, const std::string& p
   std::vector<std::string> keys;
   const auto response = send_request(session, request);
   for (const mvccpb::KeyValue& pair : response.kvs()) keys.push_back(pair.key());
-  return keys;
+  return without_unsafe_words(std::move(keys));
 }
 
 std::vector<std::string> list_members(CommandContext& session) {
   std::vector<std::string> ids;
   const auto response = send_request(session, pb::MemberListRequest());
   for (const pb::Member& member : response.members())
-    ids.push_back(fmt::format("{:x}\t{}", member.id(), member.name()));
+    ids.push_back(fmt::format("{:x}\t{}", member.id(), printable_text(member.name())));
   return ids;
 }
 
@@ -51,12 +60,18 @@ std::vector<std::string> list_leases(CommandContext& session) {
 
 std::vector<std::string> list_users(CommandContext& session) {
   const auto response = send_request(session, pb::AuthUserListRequest());
-  return {response.users().begin(), response.users().end()};
+  return without_unsafe_words({response.users().begin(), response.users().end()});
 }
 
 std::vector<std::string> list_roles(CommandContext& session) {
   const auto response = send_request(session, pb::AuthRoleListRequest());
-  return {response.roles().begin(), response.roles().end()};
+  return without_unsafe_words({response.roles().begin(), response.roles().end()});
+}
+
+std::string hex_member_id(const std::string& text) {
+  constexpr size_t kHexDigitsMax = 16;
+  const auto decimal = cli::parse_uint(text, 10);
+  return decimal.ok() && text.size() > kHexDigitsMax && !text.starts_with('0') ? fmt::format("{:x}", *decimal) : text;
 }
 
 void refuse_arguments(std::string error, std::string advice) {

@@ -7,6 +7,7 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "cli/standard_input.h"
 #include "fmt/format.h"
@@ -151,13 +152,13 @@ void interact(CommandContext& session) {
     const std::string& line = *input;
     cli::Arguments words = kv_syntax::split_words(line);
     if (words.empty()) {
-      fmt::print(stderr, "Invalid command: {} (watch and progress supported)\n", line);
+      fmt::print(stderr, "Invalid command: {} (watch and progress supported)\n", escape_controls(line));
     } else if (words[0] == "progress") {
       if (const absl::Status asked = session.client().request_progress(); !asked.ok()) session.fail(asked);
     } else if (words[0] != "watch") {
-      fmt::print(stderr, "Invalid command {} (only support watch)\n", line);
+      fmt::print(stderr, "Invalid command {} (only support watch)\n", escape_controls(line));
     } else if (words.size() < 2 && variable("ETCDCTL_WATCH_KEY").empty()) {
-      fmt::print(stderr, "Invalid command {} (command type or key is not provided)\n", line);
+      fmt::print(stderr, "Invalid command {} (command type or key is not provided)\n", escape_controls(line));
     } else {
       WatchOptions options;
       std::vector<cli::Flag> flags = watch_flags(options);

@@ -42,10 +42,10 @@ void print(const Options& options, const absl::StatusOr<Response>& response) {
   fmt::print("{}", utl::render(utl::output_format(options.format), utl::values_of(*response)));
 }
 
-Command snapshot_command(Options& options) {
+Command snapshot_command(Options& options, const std::string& program) {
   Command command{.usage = "snapshot <subcommand>", .summary = "Verify or restore a snapshot"};
   command.commands = {
-      utl::restore_command(),
+      utl::restore_command(program),
       {.usage = "status <filename>",
        .summary = "Check a snapshot and show its hash, revision, number of keys and size",
        .run =
@@ -140,9 +140,9 @@ int main(int argc, char** argv) {
       .family_flags = {format,
                        {"timeout", &options.console.lock_timeout,
                         "how long to wait for the member to stop; 0 means no limit"}},
-      .commands = {snapshot_command(options), hash_command(options), defrag_command(options), migrate_command(options),
-                   check_command(options), utl::du_command(options.console, options.format), utl::recover_command(),
-                   utl::backup_command(options.format), utl::certs_command(options.console), version_command(name),
-                   cli::completion_command(name)}};
+      .commands = {snapshot_command(options, name), hash_command(options), defrag_command(options),
+                   migrate_command(options), check_command(options), utl::du_command(options.console, options.format),
+                   utl::recover_command(), utl::backup_command(options.format), utl::certs_command(options.console),
+                   version_command(name), cli::completion_command(name)}};
   return cli::run(program, arguments);
 }

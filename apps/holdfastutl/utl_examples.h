@@ -35,8 +35,8 @@ recover old/m1 old/m2 --dry-run
 # Create the new cluster.
 recover old/m1 old/m2 --data-dir=recovered
 snapshot restore backup.db --data-dir=restored
-# For Kubernetes, raise the revision so that clients discard their caches.
-snapshot restore backup.db --bump-revision=1000000000 --mark-compacted
+# Keep the revision and the history, to inspect them in a test cluster.
+snapshot restore backup.db --data-dir=inspected --bump-revision=0
 snapshot status backup.db --write-out=table
 )";
 

@@ -8,7 +8,7 @@
 #include "base/advice.h"
 #include "base/errors.h"
 #include "base/log.h"
-#include "base/text.h"
+#include "base/quoting.h"
 #include "cli/command_tree.h"
 #include "cli/table.h"
 #include "fmt/format.h"
@@ -41,7 +41,7 @@ std::string render(Format format, const std::vector<Value>& values) {
     std::vector<std::string> names;
     for (const Value& value : values) {
       names.push_back(value.name);
-      rows[0].push_back(value.readable);
+      rows[0].push_back(escape_controls(value.readable));
     }
     return cli::table(names, rows);
   }
@@ -49,13 +49,11 @@ std::string render(Format format, const std::vector<Value>& values) {
   std::vector<std::string> parts;
   for (const Value& value : values) {
     if (format == Format::fields) {
-      lines += fmt::format("\"{}\" : {}\n", value.field_name, value.exact);
+      lines += fmt::format("\"{}\" : {}\n", value.field_name, escape_controls(value.exact));
     } else if (format == Format::simple) {
-      parts.push_back(value.readable);
+      parts.push_back(escape_controls(value.readable));
     } else {
-      std::string text = value.exact;
-      if (value.is_text) append_json_string(text.erase(), value.exact);
-      parts.push_back(fmt::format("\"{}\":{}", value.json_name, text));
+      parts.push_back(fmt::format("\"{}\":{}", value.json_name, value.is_text ? json_quote(value.exact) : value.exact));
     }
   }
   if (format == Format::fields) return lines;
@@ -72,12 +70,12 @@ void expect(const absl::Status& status) {
 void Warnings::write(LogLevel, std::string_view text, const std::vector<LogField>& fields, const char*, int) {
   std::string line(text);
   for (const LogField& field : fields) line += fmt::format(" {}={}", field.name, field.json);
-  fmt::print(stderr, "{}\n", line);
+  fmt::print(stderr, "{}\n", escape_controls(line, "\n"));
 }
 
-void StandardDialog::print(std::string_view text) { fmt::print("{}", text); }
+void StandardDialog::print(std::string_view text) { fmt::print("{}", escape_controls(text, kLayoutControls)); }
 
-void StandardDialog::note(std::string_view text) { fmt::print(stderr, "{}", text); }
+void StandardDialog::note(std::string_view text) { fmt::print(stderr, "{}", escape_controls(text, kLayoutControls)); }
 
 absl::Status StandardDialog::confirm(std::string_view question) {
   try {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/quoting.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -28,8 +29,7 @@ std::string usage_titles(std::string_view name) {
 }
 
 std::string row_json(const UsageRow& row) {
-  std::string text = R"({"name":)";
-  append_json_string(text, printable_key(row.name()));
+  std::string text = R"({"name":)" + json_quote(printable_text(row.name()));
   text += fmt::format(R"(,"keys":{},"revisions":{},"live_bytes":{},"history_bytes":{})", row.keys(), row.revisions(),
                       row.live_bytes(), row.history_bytes());
   if (row.is_limited())
@@ -47,16 +47,11 @@ std::vector<cli::Flag> DuOptions::flags() {
 
 holdfastpb::UsageRequest DuOptions::request(const std::string& prefix) const {
   holdfastpb::UsageRequest request;
-  request.set_prefix(prefix);
-  request.set_depth(depth != 0 ? static_cast<uint32_t>(depth) : prefix.empty() ? 2 : 1);
+  request.set_prefix(parse_printed(prefix));
+  request.set_depth(depth != 0 ? static_cast<uint32_t>(depth) : request.prefix().empty() ? 2 : 1);
   request.set_rows(static_cast<uint32_t>(rows));
   request.set_revised_keys(static_cast<uint32_t>(revised_keys));
   return request;
-}
-
-std::string printable_key(std::string_view key) {
-  const std::string quoted = go_quote(key);
-  return quoted.substr(1, quoted.size() - 2);
 }
 
 std::string usage_text(const holdfastpb::UsageResponse& usage) {
@@ -64,7 +59,7 @@ std::string usage_text(const holdfastpb::UsageResponse& usage) {
   UsageRow rest = usage.total();
   rest.set_is_limited(false);
   for (const UsageRow& row : usage.rows()) {
-    text += usage_line(row, printable_key(row.name()));
+    text += usage_line(row, printable_text(row.name()));
     rest.set_keys(rest.keys() - row.keys());
     rest.set_revisions(rest.revisions() - row.revisions());
     rest.set_live_bytes(rest.live_bytes() - row.live_bytes());
@@ -76,10 +71,10 @@ std::string usage_text(const holdfastpb::UsageResponse& usage) {
   for (const auto& rule : usage.rules())
     if (rule.refuses() || rule.is_nearly_full())
       full += fmt::format("{:>7} {:>7} {:>7}  {}\n", human_bytes(rule.bytes()), human_bytes(rule.limit_bytes()),
-                          rule.refusals(), printable_key(rule.fullest_prefix()));
+                          rule.refusals(), printable_text(rule.fullest_prefix()));
   if (!full.empty()) text += "\n   USED   LIMIT REFUSED  FULL OR NEARLY FULL\n" + full;
   if (!usage.most_revised().empty()) text += "\n" + usage_titles("KEYS WITH MOST REVISIONS");
-  for (const UsageRow& key : usage.most_revised()) text += usage_line(key, printable_key(key.name()));
+  for (const UsageRow& key : usage.most_revised()) text += usage_line(key, printable_text(key.name()));
   return text;
 }
 

@@ -14,6 +14,7 @@ namespace holdfast::utl {
 struct DuOptions {
   // Declares --depth, --limit and --revised, which set `depth`, `rows` and `revised_keys`.
   std::vector<cli::Flag> flags();
+  // `prefix` may have the escapes with which `du` and `top` print it.
   holdfastpb::UsageRequest request(const std::string& prefix) const;
 
   // `depth`: how many path levels below the prefix to show; 0 means 1, or 2 without a prefix. `rows`: how many of the
@@ -21,8 +22,6 @@ struct DuOptions {
   uint64_t depth = 0, rows = 20, revised_keys = 5;
 };
 
-// Escapes a key like a string in Go, without the quotes.
-std::string printable_key(std::string_view key);
 std::string usage_text(const holdfastpb::UsageResponse& usage);
 std::string usage_json(const holdfastpb::UsageResponse& usage);
 

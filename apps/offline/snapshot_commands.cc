@@ -1,5 +1,6 @@
 #include "apps/offline/snapshot_commands.h"
 
+#include "base/quoting.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "net/system_name_resolver.h"
@@ -31,35 +32,39 @@ std::vector<cli::Flag> new_member_flags(offline::RestoreOptions& options) {
            "peer `URLS` at which other members reach this member"}};
 }
 
-cli::Command restore_command() {
+cli::Command restore_command(std::string_view program) {
   struct State {
     offline::RestoreOptions options;
     uint64_t initial_map_bytes = 0;
   };
   const auto state = std::make_shared<State>();  // shared by the flags and the function
-  offline::RestoreOptions& restore = state->options;
+  offline::RestoreOptions& restore = state->options = offline::RestoreOptions::for_program(program);
   cli::Command command{
       .usage = "restore <filename> --data-dir {output dir} [options]",
       .summary = "Restore a snapshot into a new data directory",
       .description =
           "Restore a snapshot into the data directory of one member of a new cluster. Run this command for each member "
-          "with the same --initial-cluster. Then start each member with the flags that you restored it with.",
-      .flags = {{"data-dir", &restore.dir.path, "`DIRECTORY` to create; the default is NAME.etcd"},
-                {"skip-hash-check", &restore.skip_hash_check,
-                 "skip the integrity check; required for a database file copied from a data directory"},
-                {"bump-revision", &restore.bump_revision,
-                 "add `N` to the revision, so that clients never see it decrease; needs --mark-compacted"},
-                {"mark-compacted", &restore.mark_compacted,
-                 "mark all earlier revisions as compacted, so that clients must restart their watches"},
-                {"initial-memory-map-size", &state->initial_map_bytes,
-                 "ignored; accepted for compatibility with etcdutl"}},
+          "with the same --initial-cluster. Then start each member with the flags that you restored it with.\n\n"
+          "The new cluster gets its own ID and a higher revision, so that old members and clients notice the restore. "
+          "Under the names etcdutl and etcdctl, the defaults are etcd's.",
+      .flags =
+          {{"data-dir", &restore.dir.path, "`DIRECTORY` to create; the default is NAME.etcd"},
+           {"skip-hash-check", &restore.skip_hash_check,
+            "skip the integrity check; required for a database file copied from a data directory"},
+           {"bump-revision", &restore.bump_revision,
+            "add `N` to the revision, so that clients never see it decrease; 0 keeps the revision and the history"},
+           {"mark-compacted", &restore.mark_compacted,
+            "mark all earlier revisions as compacted, so that clients must restart their watches"},
+           {"users-from", &restore.users_file,
+            "take the users, roles and passwords from this newer snapshot or database `FILE`"},
+           {"initial-memory-map-size", &state->initial_map_bytes, "ignored; accepted for compatibility with etcdutl"}},
       .run = [state](const cli::Arguments& arguments) {
         state->options.file = only_file(arguments, "snapshot restore");
         Console console;
         net::SystemNameResolver names;
         expect(offline::restore_snapshot(console.environment(), names, state->options));
-        fmt::print(stderr, "added member {} of the new cluster {}\n", state->options.name,
-                   state->options.initial_cluster);
+        fmt::print(stderr, "added member {} of the new cluster {}\n", printable_text(state->options.name),
+                   escape_controls(state->options.initial_cluster));
       }};
   for (cli::Flag& flag : new_member_flags(restore)) command.flags.push_back(std::move(flag));
   return command;

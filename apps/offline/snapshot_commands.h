@@ -13,7 +13,8 @@ namespace holdfast::utl {
 std::vector<Value> values_of(const recovery::HashKv& hash);
 std::vector<Value> values_of(const recovery::SnapshotStatus& status);
 
-cli::Command restore_command();
+// The defaults depend on the name under which the program runs.
+cli::Command restore_command(std::string_view program);
 // The flags for the new member's name, WAL directory and cluster.
 std::vector<cli::Flag> new_member_flags(offline::RestoreOptions& options);
 

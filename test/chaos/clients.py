@@ -133,7 +133,7 @@ class Load(history.Load):
             with open(path, "wb") as file:
                 file.write(backup)
             run_tool(harness.UTL, "snapshot", "restore", path, "--data-dir", f"{server.folder}/data", "--name", "m",
-                     "--initial-cluster", f"m={peer}", "--initial-advertise-peer-urls", peer)
+                     "--initial-cluster", f"m={peer}", "--initial-advertise-peer-urls", peer, "--bump-revision=0")
             server.launch()
             request = pb.RangeRequest(key=BALLAST[-20], range_end=b"\0", serializable=True)
             harness_wait(lambda: self.call(server, "Range", request), TIMEOUT_SECONDS,

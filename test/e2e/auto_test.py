@@ -208,9 +208,10 @@ class Auto(AutoCase):
         ctl(second, "del", "key")
         wipe(restored)
         members = ",".join(f"{member.name}={member.peer_url}" for member in cluster.members)
-        subprocess.run([harness.UTL, "snapshot", "restore", f"{cluster.folder}/backup", "--name=m1", f"--initial-cluster={members}",
+        # Under this name, the member gets the IDs that the token gives.
+        subprocess.run(["etcdutl", "snapshot", "restore", f"{cluster.folder}/backup", "--name=m1", f"--initial-cluster={members}",
                         f"--data-dir={restored.data_dir}", f"--initial-advertise-peer-urls={restored.peer_url}"],
-                       check=True, capture_output=True)
+                       executable=harness.UTL, check=True, capture_output=True)
         restored.start()
         self.eventually(lambda: ctl(second, "doctor", "--command-timeout=1s").stdout, lambda report: "another cluster" in report)
         time.sleep(5)  # longer than a bootstrapping member waits before it gives up

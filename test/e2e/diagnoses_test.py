@@ -192,7 +192,7 @@ class Diagnoses(MonitorCase):
         for path in *pathlib.Path(member.data_dir).glob("member/wal/*.wal"), f"{member.data_dir}/member/snap/db":
             os.remove(path)
         self.expect(member, {"missing-files": r"\*\.wal, .*snap/db"})
-        self.assertEqual(ctl(member, "snapshot", "save", member.data_dir + ".db").returncode, 0)  # as advised
+        self.assertEqual(ctl(member, "snapshot", "save", "--consistency=s", member.data_dir + ".db").returncode, 0)  # as advised
 
     def test_full_database(self):
         member = self.single("--quota-backend-bytes=4000000")

@@ -109,7 +109,7 @@ class Damage(unittest.TestCase):
         peers = ",".join(f"{member.name}={member.peer_url}" for member in self.cluster.members)
         for member in self.cluster.members:
             status, output = tool(harness.UTL, "snapshot", "restore", path, f"--data-dir={member.data_dir}", f"--name={member.name}",
-                                  f"--initial-cluster={peers}", f"--initial-advertise-peer-urls={member.peer_url}")
+                                  f"--initial-cluster={peers}", f"--initial-advertise-peer-urls={member.peer_url}", "--bump-revision=0")
             self.assertEqual(status, 0, output)
         return self.cluster.start().leader()
 
@@ -127,7 +127,7 @@ class Damage(unittest.TestCase):
     def backs_up(self, member):
         """Returns False if the backup is refused. Otherwise it must not be corrupt."""
         path = f"{self.cluster.folder}/backup.db"
-        if tool(harness.CTL, "--endpoints", member.url, "snapshot", "save", path)[0] != 0:
+        if tool(harness.CTL, "--endpoints", member.url, "snapshot", "save", "--consistency=s", path)[0] != 0:
             self.assertFalse(os.path.exists(path))
             return False
         status, output = tool(harness.UTL, "snapshot", "status", path)

@@ -87,7 +87,7 @@ class Part:
         return contents
 
     def restored_backup(self, *target):
-        return self.restored(lambda *flags: self.backup("restore", "--keep-revision", *target, *flags))
+        return self.restored(lambda *flags: self.backup("restore", "--keep-revision", "--old-users", *target, *flags))
 
 
 @pytest.fixture
@@ -163,13 +163,15 @@ def test_a_failed_conversion_is_predicted_and_changes_nothing(part):
 def test_a_copy_of_the_database_file_is_restored(part):
     database = part.folder / "m1/member/snap/db"
     source = database if database.exists() else database.with_name("holdfast.lmdb")
-    restored = part.restored(lambda *flags: run(harness.UTL, "snapshot", "restore", source, "--skip-hash-check", *flags))
+    restored = part.restored(lambda *flags: run(harness.UTL, "snapshot", "restore", source, "--skip-hash-check",
+                                                "--bump-revision=0", *flags))
     assert restored == part.expected["contents"]
 
 
 @versions_with("snapshot")
 def test_a_snapshot_is_restored(part):
-    restored = part.restored(lambda *flags: run(harness.UTL, "snapshot", "restore", part.folder / "snapshot.db", *flags))
+    restored = part.restored(lambda *flags: run(harness.UTL, "snapshot", "restore", part.folder / "snapshot.db",
+                                                "--bump-revision=0", *flags))
     assert restored == part.expected["contents"]
 
 

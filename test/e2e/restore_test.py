@@ -41,6 +41,8 @@ class Restore(unittest.TestCase):
         cls.folder = tempfile.TemporaryDirectory(prefix="holdfast-restore-")
         cls.addClassCleanup(cls.folder.cleanup)
         cls.made = {}
+        cls.as_etcdutl = os.path.join(cls.folder.name, "etcdutl")
+        os.symlink(os.path.abspath(UTL), cls.as_etcdutl)
 
     def snapshot(self, binary):
         """Saves a snapshot. Returns its path and the server's status."""
@@ -61,7 +63,7 @@ class Restore(unittest.TestCase):
             server.etcdctl("compact", "20")
             server.etcdctl("put", "last", "one")
             server.etcdctl("snapshot", "save", path)
-            return path, {"everything": server.everything(),
+            return path, {"everything": server.everything(), "revision": server.json("get", "x")["header"]["revision"],
                           "hash": server.json("endpoint", "hashkv")[0]["HashKV"]["hash"]}
         finally:
             server.kill()
@@ -93,12 +95,16 @@ class Restore(unittest.TestCase):
         if not ETCD:
             self.skipTest(harness.NO_ETCD)
         path, facts = self.snapshot(ETCD)
-        self.check_cluster(self.restored_cluster(path, UTL), facts)
+        self.check_cluster(self.restored_cluster(path, UTL, flags=["--bump-revision=0"]), facts)
 
     def test_three_members_from_a_holdfast_snapshot(self):
         path, facts = self.snapshot(harness.HOLDFAST)
-        cluster = self.restored_cluster(path, UTL)
-        self.check_cluster(cluster, facts)
+        cluster = self.restored_cluster(path, UTL).start()
+        for member in cluster.members:
+            self.assertEqual(member.json("get", "", "--prefix")["kvs"], facts["everything"])
+            self.assertEqual(member.status()["header"]["revision"], facts["revision"] + 10**9)
+            self.assertIn("compacted", member.etcdctl_error("get", "last", f"--rev={facts['revision'] + 20}"))
+        cluster.assert_equal_hashes(self)
         # Kills and restarts a member: its log contains everything that it needs. (UTL-02)
         cluster.members[2].kill()
         cluster.leader(cluster.members[:2])
@@ -110,11 +116,11 @@ class Restore(unittest.TestCase):
         cluster.members[2].start().wait_ready()
         self.assertEqual(cluster.members[2].get("while"), "away")
 
-    # UTL-05: creates the same ids and log as etcdutl, so members restored by both tools form one cluster.
+    # UTL-05: under its name, creates the same ids and log as etcdutl, so members restored by both tools form one cluster.
     @unittest.skipUnless(ETCD and ETCDUTL, harness.NO_ETCD)
     def test_members_restored_by_either_tool_form_one_cluster(self):
         path, facts = self.snapshot(ETCD)
-        cluster = self.restored_cluster(path, UTL)
+        cluster = self.restored_cluster(path, self.as_etcdutl)
         theirs = cluster.members[0]
         subprocess.run(["rm", "-r", theirs.data_dir], check=True)
         theirs.binary = ETCD
@@ -312,8 +318,7 @@ class Restore(unittest.TestCase):
             return result.returncode, result.stderr
         self.assertIn("data-dir \"" + directory + "\" not empty", refusal("--data-dir", directory)[1])
         self.assertIn(f"wal-dir \"{directory}\" exists", refusal("--wal-dir", directory)[1])
-        self.assertEqual(refusal("--bump-revision", "3"), (128, "Error: --mark-compacted required if "
-                                                                "--revision-bump > 0\n"))
+        self.assertEqual(refusal("--mark-compacted=false"), (128, "Error: --mark-compacted required if --revision-bump > 0\n"))
         self.assertIn("couldn't find local name \"x\"", refusal("--name", "x")[1])
         self.assertIn("--initial-cluster has default=http://localhost:2380 but missing from "
                       "--initial-advertise-peer-urls=http://localhost:1",

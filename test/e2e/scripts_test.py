@@ -87,8 +87,12 @@ class Scripts(MonitorCase):
                    for name in closed dash stdout fifo; do holdfastutl snapshot restore $name.db --data-dir $name.etcd 2>&-; done""")
         self.sh("holdfastctl snapshot save - >/dev/full", 5)
         self.sh("holdfastctl snapshot save - >&-", 5)
+        self.sh(f"holdfastctl member add absent --peer-urls=http://127.0.0.1:{harness.free_ports(1)[0]}")  # takes the quorum away
+        for name in "stale.db", "-":
+            self.assertIn("add --consistency=s", self.sh(f"holdfastctl --command-timeout=1s snapshot save {name}", 5))
+        self.sh("test ! -e stale.db; holdfastctl snapshot save --consistency=s stale.db; holdfastutl snapshot status stale.db")
         self.member.pause()
-        self.sh("holdfastctl snapshot save dead.db", 5)
+        self.sh("holdfastctl --command-timeout=1s snapshot save --consistency=s dead.db", 5)
         self.member.kill()
         self.assertIn("Connection refused", self.sh("holdfastctl snapshot save dead.db", 5))
         self.assertEqual(list(self.folder.glob("dead.db*")), [])

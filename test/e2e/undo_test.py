@@ -1,4 +1,5 @@
 """Tests `holdfastctl undo` and `holdfastctl history` (docs/undo.md). Only `make test-long` runs the class Slow."""
+import base64
 import contextlib
 import ctypes
 import datetime
@@ -15,6 +16,7 @@ import time
 import harness
 from backup_case import BackupCase
 from cluster_harness import harness_wait
+from proxy_harness import Proxy
 
 
 def now():
@@ -126,6 +128,13 @@ class Undo(BackupCase):
         os.close(terminal)
         self.assertEqual(process.returncode, 1)
         self.assertEqual(self.pairs(), self.before | {b"/a/7": (b"newest", 0)})
+        with self.subTest("a proxy's names aren't those of the backup"):
+            proxy = Proxy(self.member.url, "--namespace=/tenant").wait_for("started gRPC proxy")
+            self.addCleanup(proxy.stop)
+            for command in ["undo", "--prefix=/a/", f"--to-revision={self.revision}", "--yes"], ["history", "/a/7"]:
+                self.assertIn("is a proxy", self.run_tool(harness.CTL, f"--endpoints={proxy.url},{self.member.url}", *command, *self.access,
+                                                          "--timeline", self.histories()[0]["timeline"], status=1))
+            self.assertEqual(self.kv.Range(key=b"/t", range_end=b"/u").count, 0)
         with self.subTest("history continues after a corrupt object"):
             for path in self.store.glob("**/snapshots/*"):
                 path.write_bytes(b"corrupt")
@@ -153,10 +162,61 @@ class WithoutBackup(BackupCase):
         undo = self.put_and_delete(dict.fromkeys(["/z", "/z2", "/b/x", "/a/x", "/a/y", "/a/deep/x"]))
         self.assertEqual(self.planned(*undo, "--exact-key=/z"), ["/z"])
         self.assertEqual(self.planned(*undo, "--exact-key=/z", "--exact-key=/a/x", "--pattern=/*/x", "--prefix=/b"), ["/z", "/b/x", "/a/x"])
-        for wrong in ([], ["--prefix="], ["--pattern=*"], ["--exact-key=/z", "--namespace=a"],
+        for wrong in ([], ["--exact-key="], ["--pattern="], ["--exact-key=/z", "--namespace=a"],
                       ["--exact-key=/z", "--delete-new", "--only-deleted"]):
             ctl(self, self.member, *undo, *wrong, status=128)
         self.assertRegex(ctl(self, self.member, "undo", "--exact-key=/z", "--to-time=1h", status=1), r"(?s)--to-time is 2.*no endpoint knows.*--cluster")
+
+    def in_terminal(self, *arguments, typed=""):
+        """Returns the exit status, and what the terminal shows."""
+        screen, terminal = os.openpty()
+        self.addCleanup(os.close, screen)
+        os.write(screen, typed.encode())
+        status = subprocess.call([harness.CTL, "--endpoints", self.member.url, "--command-timeout=60s", *arguments],
+                                 stdin=terminal, stdout=terminal, stderr=terminal, timeout=120)
+        os.close(terminal)
+        shown = b""
+        with contextlib.suppress(OSError):  # the end of a terminal's output
+            while piece := os.read(screen, 4096):
+                shown += piece
+        return status, shown.decode()
+
+    def test_awkward_keys_are_shown_as_text_deleted_and_restored(self):
+        def keys():
+            return [kv.key for kv in self.kv.Range(key=b"\0", range_end=b"\0").kvs]
+        self.start()
+        awkward = sorted([b"/\xfe", b"/\xff", b"/\\xff", b'/"$(id)`', b"/\0", b"/a\n\x1b[2K", "/\x9b\u202e".encode()])
+        for key in awkward:
+            revision = self.kv.Put(key=key, value=b"one\ntwo\x1b[2K").header.revision
+        get = ["get", "--prefix", "/"]
+        self.assertEqual(subprocess.check_output([harness.CTL, "--endpoints", self.member.url, *get]),
+                         b"".join(key + b"\none\ntwo\x1b[2K\n" for key in awkward))
+        for command in get, ["history", "--prefix", "/"], ["du", "/"]:
+            status, shown = self.in_terminal(*command)
+            self.assertEqual(status, 0, shown)
+            self.assertNotRegex(shown, "[\0\x1b\x9b\u202e]|a\r\n")
+
+        for command, typed in ((["del", "--prefix", ""], ""), (["del", "--prefix", "/"], ""), (["del", "--from-key", "!"], ""),
+                               (["del", "--range", " ", "~"], ""), (["txn", "-i"], '\ndel --prefix ""\n\n\n')):
+            status, shown = self.in_terminal(*command, typed=typed + "no\n")
+            self.assertEqual((status, "ALL keys" in shown, keys()), (1, True, awkward), shown)
+        self.assertEqual(self.in_terminal("del", "--prefix", "/none"), (0, "0\r\n"))
+        _, shown = self.in_terminal("del", "--prefix", "", typed="yes\n")
+        self.assertEqual(keys(), [])
+        self.run_tool("bash", "-c", f"{harness.PROGRAMS}/{re.search('`(.*)`', shown)[1]} --yes")
+        self.assertEqual(keys(), awkward)
+
+        table = re.findall(r'created +\S+ +(".*")', ctl(self, self.member, "history", "--prefix", "/"))
+        events = history(self, self.member, "--prefix", "/")[0]
+        undo = [harness.CTL, "--endpoints", self.member.url, "undo", f"--to-revision={revision}", "--yes"]
+        for key, printed, event in zip(awkward, table, events):
+            self.assertEqual(base64.b64decode(event["keyBase64"]) if "keyBase64" in event else event["key"].encode(), key)
+            for command in ([*undo, "--exact-key", printed], [*undo, "--exact-key", event["key"]],
+                            ["sh", "-c", f"{' '.join(undo)} --exact-key {printed}"]):
+                ctl(self, self.member, "del", "--prefix", "")
+                self.run_tool(*command)
+                self.assertEqual(keys(), [key])
+        self.assertEqual(min(len(table), len(events)), 2 * len(awkward))
 
     def test_keys_and_order_of_a_namespace(self):
         self.start()

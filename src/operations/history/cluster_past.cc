@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/advice.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 
@@ -22,6 +23,17 @@ void merge_response(const holdfastpb::RevisionAtResponse& from, holdfastpb::Revi
     to.set_backup_timeline(from.backup_timeline());
   for (int i = 0; i < std::min(from.unix_times_ns_size(), to.unix_times_ns_size()); ++i)
     to.set_unix_times_ns(i, lowest_known(to.unix_times_ns(i), from.unix_times_ns(i)));
+}
+
+// A proxy with a namespace can't be told from one without, or from etcd. But none of them has Holdfast's own methods.
+absl::Status require_holdfast_member(const PastSources& past) {
+  const absl::Status status = past.cluster.revision_at({}, past.endpoint, past.timeout).status();
+  if (!absl::IsUnimplemented(status)) return status;
+  return with_advice(failed_precondition(fmt::format(
+                         "the backup can't be used through {}, which is a proxy or an etcd member: behind a "
+                         "proxy's --namespace, the same names mean other keys",
+                         past.endpoint)),
+                     "Set --endpoints to a Holdfast member, and give the keys' full names, including any namespace.");
 }
 
 }  // namespace
@@ -76,6 +88,7 @@ std::vector<Ancestor> lineage_of(const backup::Catalog& catalog, std::string nam
 
 absl::StatusOr<backup::Catalog> wait_for_backup(const PastSources& past, const std::string& current,
                                                 const backup::RestoreTarget& target) {
+  RETURN_IF_ERROR(require_holdfast_member(past));
   constexpr int kSecondsMax = 30;
   const auto is_behind = [&](const backup::StoredTimeline& each) {
     return each.info.name == current && each.head() != nullptr &&

@@ -31,7 +31,8 @@ struct Ancestor {
 // Returns the timeline `name` and its ancestors, the newest first. Pure.
 std::vector<Ancestor> lineage_of(const backup::Catalog& catalog, std::string name);
 
-// Reads the catalog, after waiting up to 30 seconds for the timeline `current` to reach `target`.
+// Reads the catalog, after waiting up to 30 seconds for the timeline `current` to reach `target`. Fails with
+// FailedPrecondition if the endpoint may be a proxy, whose keys aren't those of the backup.
 absl::StatusOr<backup::Catalog> wait_for_backup(const PastSources& past, const std::string& current,
                                                 const backup::RestoreTarget& target);
 

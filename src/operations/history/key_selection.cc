@@ -24,6 +24,7 @@ std::map<std::string, std::string> KeySelection::ranges() const {
   for (const std::string& start : starts) found[start] = client::prefix_end(start);
   for (const std::string& start : starts)
     std::erase_if(found, [&](const auto& range) { return range.first != start && range.first.starts_with(start); });
+  if (found.contains("")) return {{std::string(1, '\0'), std::string(1, '\0')}};  // requests have no empty key
   return found;
 }
 

@@ -11,7 +11,7 @@ struct KeySelection {
   std::vector<std::string> keys = {}, prefixes = {}, patterns = {};
 
   bool contains(const std::string& key) const;
-  // Returns the start and the end of disjoint ranges that cover the selection.
+  // Returns the start and the end of disjoint ranges that cover the selection, as in a RangeRequest.
   std::map<std::string, std::string> ranges() const;
 };
 

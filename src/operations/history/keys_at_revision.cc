@@ -71,7 +71,7 @@ std::string KeysAtRevision::announce() const {
 
 absl::StatusOr<std::vector<mvcc::KeyValue>> KeysAtRevision::read(const std::string& from, const std::string& end,
                                                                  int64_t limit) const {
-  if (from == end) return std::vector<mvcc::KeyValue>();
+  if (from == end && end != std::string(1, '\0')) return std::vector<mvcc::KeyValue>();
   if (restored_.machine != nullptr) {
     ASSIGN_OR_RETURN(auto found, restored_.machine->store().read().range(
                                      from, end, {.limit = limit, .count = mvcc::Count::up_to_limit}));

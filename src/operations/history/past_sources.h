@@ -31,7 +31,7 @@ class LiveCluster {
  public:
   virtual ~LiveCluster() = default;
 
-  // These go to any of the endpoints that the operator has given.
+  // These all go to PastSources::endpoint, because proxies may give the same key different names.
   virtual absl::StatusOr<pb::RangeResponse> range(const pb::RangeRequest& request) = 0;
   virtual absl::StatusOr<pb::TxnResponse> txn(const pb::TxnRequest& request) = 0;
   virtual absl::StatusOr<bool> has_lease(LeaseId lease) = 0;
@@ -50,6 +50,7 @@ class LiveCluster {
 struct PastSources {
   LiveCluster& cluster;
   env::Dialog& dialog;
+  std::string endpoint = {};                // through which keys are read and written
   std::vector<std::string> endpoints = {};  // that the operator has given
   env::Duration timeout = {};               // of a call to them
   // Adds the members' advertised URLs. That is the operator's choice, because they receive the credentials, and may

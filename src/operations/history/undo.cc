@@ -6,7 +6,7 @@
 
 #include "base/advice.h"
 #include "base/errors.h"
-#include "base/text.h"
+#include "base/quoting.h"
 #include "client/key_prefix.h"
 #include "fmt/format.h"
 #include "history/namespace_plan.h"
@@ -51,7 +51,7 @@ class UndoPreview {
 
   void show(const std::string& action, const std::string& key) {
     if (++counts_[action] <= shown_max(action) || options_.dry_run)
-      dialog_.print(fmt::format("  {:8}{}\n", action, go_quote(key)));
+      dialog_.print(fmt::format("  {:8}{}\n", action, quote_text(key)));
   }
 
   // Returns whether the writes should be made.
@@ -282,7 +282,8 @@ class NamespaceUndo {
 
   std::string problems_text(const NamespacePlan& plan) const {
     std::string lines;
-    for (const auto& [key, why] : plan.problems) lines += fmt::format("Problem: {}: {}\n", go_quote(root_ + key), why);
+    for (const auto& [key, why] : plan.problems)
+      lines += fmt::format("Problem: {}: {}\n", quote_text(root_ + key), escape_controls(why));
     return lines;
   }
 
@@ -300,8 +301,8 @@ absl::Status UndoOptions::check() const {
   const auto ranges = selection.ranges();
   if (ranges.empty() == name_space.empty())
     return invalid_argument("undo needs either --namespace, or any of --exact-key, --prefix and --pattern");
-  if (ranges.contains(""))
-    return invalid_argument("a key or prefix can't be empty, and a pattern can't begin with a wildcard");
+  if (std::ranges::contains(selection.keys, "") || std::ranges::contains(selection.patterns, ""))
+    return invalid_argument("a key or a pattern can't be empty; --prefix= selects all keys");
   if (deletes_new && only_deleted) return invalid_argument("specify either --delete-new or --only-deleted");
   if (!name_space.empty() && (deletes_new || detaches))
     return invalid_argument("--namespace can't be combined with --delete-new or --detach-leases");

@@ -4,7 +4,7 @@
 
 #include "base/advice.h"
 #include "base/errors.h"
-#include "base/text.h"
+#include "base/quoting.h"
 #include "fmt/format.h"
 #include "limits/prefix_rules.h"
 
@@ -60,7 +60,8 @@ struct UndoWriter {
       RETURN_IF_ERROR(commit(batch.subspan(batch.size() / 2)));
     } else if (!response.ok() || batch[0].on_conflict != UndoWrite::OnConflict::ignore) {
       const std::string why =
-          fmt::format("{}: {}", go_quote(batch[0].key), response.ok() ? "it has changed meanwhile" : message(status));
+          fmt::format("{}: {}", quote_text(batch[0].key),
+                      response.ok() ? "it has changed meanwhile" : escape_controls(message(status)));
       if (batch[0].on_conflict == UndoWrite::OnConflict::stop) return fail(why, "");
       dialog.print(fmt::format("  left    {}\n", why));
       ++left;

@@ -1,6 +1,7 @@
 #include "offline/snapshot_restore.h"
 
 #include <algorithm>
+#include <optional>
 
 #include "absl/cleanup/cleanup.h"
 #include "backend/lmdb/lmdb_engine.h"
@@ -11,6 +12,7 @@
 #include "mvcc/store.h"
 #include "recovery/new_cluster.h"
 #include "recovery/snapshot_file.h"
+#include "recovery/user_records.h"
 #include "startup/cluster_finder.h"
 
 namespace holdfast::offline {
@@ -69,16 +71,40 @@ void undo_restore(const recovery::ToolEnvironment& tool, const cluster::MemberCo
   for (const std::string& directory : created) tool.files.remove(directory).IgnoreError();
 }
 
-Revision last_stored_revision(backend::Engine& engine) {
+// A compaction may have deleted the last records. etcdutl overlooks that.
+Revision revision_to_bump(backend::Engine& engine, bool is_like_etcd) {
   auto state = engine.make_reader();
   state->begin();
-  backend::RevisionKey last;
+  backend::RevisionKey last, compacted;
   state->scan_back(Bucket::key, {}, [&](std::string_view key, std::string_view) {
     if (!backend::parse_revision_key(key, last)) last = {};
     return false;
   });
+  if (std::string_view value; is_like_etcd || !state->get(Bucket::meta, backend::kScheduledCompactKey, value) ||
+                              !backend::parse_revision_key(value, compacted))
+    compacted = {};
   state->end();
-  return Revision(last.revision.main);
+  return Revision(std::max(last.revision.main, compacted.revision.main));
+}
+
+absl::StatusOr<recovery::UserRecords> read_users_file(const recovery::ToolEnvironment& tool, const std::string& path) {
+  ASSIGN_OR_RETURN(const auto file, recovery::open_database(tool, path));
+  RETURN_IF_ERROR(recovery::check_digest(tool, path, recovery::Digest::optional));
+  return recovery::read_users(*file);
+}
+
+// Returns the text for the operator, or "" if there is nothing to say.
+absl::StatusOr<std::string> settle_users(backend::Engine& database, const std::optional<recovery::UserRecords>& newer) {
+  if (newer) {
+    ASSIGN_OR_RETURN(const std::string differences, recovery::replace_users(database, *newer));
+    return fmt::format("The users, roles and passwords are those of --users-from. {}\n", differences);
+  }
+  const recovery::UserRecords users = recovery::read_users(database);
+  if (!users.has_users()) return "";
+  return fmt::format(
+      "The users, roles and passwords are those of the snapshot. {}\nIf any have changed since, repeat the changes, or "
+      "restore with --users-from and a newer snapshot.\n",
+      users.text());
 }
 
 // Checks the SHA-256 after the records were read, so that it covers the digest against which the import is verified.
@@ -100,8 +126,12 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_checked_snapshot(const recove
   return source;
 }
 
-absl::Status write_member(const recovery::ToolEnvironment& tool, const cluster::MemberConfig& config,
+absl::Status write_member(const recovery::ToolEnvironment& tool, cluster::MemberConfig config,
                           const RestoreOptions& options) {
+  std::optional<recovery::UserRecords> newer_users;
+  if (!options.users_file.empty()) {
+    ASSIGN_OR_RETURN(newer_users, read_users_file(tool, options.users_file));
+  }
   auto source = open_checked_snapshot(tool, options);
   if (!source.ok()) return source.status();
   RETURN_IF_ERROR(tool.files.create_directories(config.snap_dir()));
@@ -112,13 +142,27 @@ absl::Status write_member(const recovery::ToolEnvironment& tool, const cluster::
   int64_t indexed_bytes = 0;
   RETURN_IF_ERROR((*source)->confirm(backend::import_database(
       **source, **engine, [&] { return mvcc::index_imported_records(**engine, indexed_bytes); })));
+  const uint64_t digest = (*source)->digest().value_or(backend::RecordsDigest()).value;
   source->reset();
+  ASSIGN_OR_RETURN(const std::string users_text, settle_users(**engine, newer_users));
   const auto bump = static_cast<int64_t>(options.bump_revision);
-  return recovery::create_cluster(tool.wal_environment(), config, **engine,
-                                  bump > 0 ? last_stored_revision(**engine) + bump : Revision(0));
+  const Revision revision = bump > 0 ? revision_to_bump(**engine, options.is_like_etcd) + bump : Revision(0);
+  // The IDs are derived from the token, so neither the old members nor those with other data can join.
+  if (!options.is_like_etcd)
+    config.initial_cluster_token +=
+        fmt::format(" {} {} {}", digest, revision.value, recovery::read_users(**engine).digest());
+  RETURN_IF_ERROR(recovery::create_cluster(tool.wal_environment(), config, **engine, revision));
+  if (revision) tool.note("The revision is now {}, and all older ones are compacted.\n", revision.value);
+  tool.dialog.note(users_text);
+  return absl::OkStatus();
 }
 
 }  // namespace
+
+RestoreOptions RestoreOptions::for_program(std::string_view program) {
+  if (program != "etcdutl" && program != "etcdctl") return {};
+  return {.bump_revision = 0, .mark_compacted = false, .is_like_etcd = true};
+}
 
 absl::Status create_data_directory(const recovery::ToolEnvironment& tool, env::NameResolver& names,
                                    const RestoreOptions& options,
@@ -136,7 +180,7 @@ absl::Status create_data_directory(const recovery::ToolEnvironment& tool, env::N
 }
 
 absl::Status restore_snapshot(const recovery::ToolEnvironment& tool, env::NameResolver& names, RestoreOptions options) {
-  if ((options.bump_revision > 0) != options.mark_compacted)
+  if (options.bump_revision > 0 ? !options.mark_compacted : options.mark_compacted && options.is_like_etcd)
     return make_status(absl::StatusCode::kInvalidArgument, "--mark-compacted required if --revision-bump > 0");
   if (options.bump_revision > uint64_t{INT64_MAX} / 2)
     return make_status(absl::StatusCode::kInvalidArgument, "--bump-revision is too large");
@@ -147,7 +191,7 @@ absl::Status restore_snapshot(const recovery::ToolEnvironment& tool, env::NameRe
     tool.log.warn(
         "Unless its member was shut down cleanly, this file may lack the writes of the last 10 s. `holdfastutl "
         "recover` can restore them from the WAL in the data directory.");
-  if (options.bump_revision == 0)
+  if (options.bump_revision == 0 && options.is_like_etcd)
     tool.log.warn(
         "The revision is that of the snapshot. If clients such as Kubernetes have cached later ones, restore with "
         "--bump-revision=1000000000 --mark-compacted instead, so that they notice.");

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 #include "absl/functional/function_ref.h"
 #include "recovery/data_dir.h"
@@ -19,12 +20,19 @@ struct RestoreOptions {
   std::string token = "etcd-cluster";
   std::string advertise_peer_urls = "http://localhost:2380";
   bool skip_hash_check = false;
-  uint64_t bump_revision = 0;   // added to the revision, so that it is higher than any that the old cluster reached
-  bool mark_compacted = false;  // required with bump_revision: old revisions count as compacted, so old watches fail
+  // Added to the revision, so that it is higher than any that the old cluster reached. 0 keeps the revision and history.
+  uint64_t bump_revision = 1'000'000'000;
+  bool mark_compacted = true;   // required with bump_revision: old revisions count as compacted, so old watches fail
+  std::string users_file = {};  // a newer snapshot or database file, whose users and roles replace the snapshot's
+  // Gives etcdutl's result, so that members which either tool has restored form one cluster.
+  bool is_like_etcd = false;
+
+  // Returns the defaults of a program with this name: etcd's for "etcdutl" and "etcdctl" (docs/decisions/0160).
+  static RestoreOptions for_program(std::string_view program);
 };
 
-// Returns InvalidArgument for contradicting options, DataLoss for a corrupt file, and otherwise errors with etcd's
-// texts.
+// The result depends only on the files and the options. Returns InvalidArgument for contradicting options, DataLoss for a
+// corrupt file, and otherwise errors with etcd's texts.
 absl::Status restore_snapshot(const recovery::ToolEnvironment& tool, env::NameResolver& names, RestoreOptions options);
 // Validates the new member's settings in `options`, checks that its directories are empty, and calls `write` to fill
 // them. If `write` fails, the files that it has created are removed.

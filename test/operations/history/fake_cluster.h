@@ -56,8 +56,10 @@ struct FakeCluster final : LiveCluster {
     pb::RangeResponse response;
     response.mutable_header()->set_revision(revision());
     for (const auto& [key, pair] : states[static_cast<size_t>(at)])
-      if (response.kvs_size() < request.limit() && client::in_range(key, request.key(), request.range_end()))
-        *response.add_kvs() = pair;
+      if (client::in_range(key, request.key(), request.range_end())) {
+        response.set_count(response.count() + 1);
+        if (response.kvs_size() < request.limit()) *response.add_kvs() = pair;
+      }
     return response;
   }
   absl::StatusOr<pb::TxnResponse> txn(const pb::TxnRequest& request) override {
@@ -98,6 +100,7 @@ struct FakeCluster final : LiveCluster {
   }
   absl::StatusOr<holdfastpb::RevisionAtResponse> revision_at(const holdfastpb::RevisionAtRequest&,
                                                              const std::string& endpoint, env::Duration) override {
+    if (endpoint == "proxy") return absl::UnimplementedError("unknown service");
     if (!clocks.contains(endpoint)) return absl::UnavailableError("down");
     return clocks[endpoint];
   }
@@ -126,7 +129,7 @@ struct PastTest : recovery::ToolTest {
 
   FakeCluster cluster;
   offline::FakeBackup stored;
-  PastSources sources{.cluster = cluster, .dialog = dialog, .endpoints = {"m1"}};
+  PastSources sources{.cluster = cluster, .dialog = dialog, .endpoint = "m1", .endpoints = {"m1"}};
 };
 
 }  // namespace holdfast::history

@@ -62,6 +62,15 @@ TEST_F(History, AnUnreadableBackupIsAGapButAnInterruptionIsAnError) {
   EXPECT_THAT(search(), Fails(absl::StatusCode::kNotFound, "--timeline"));
 }
 
+TEST_F(History, TheBackupIsNotSearchedThroughAProxy) {
+  cluster.compacted = 4;
+  add_backup();
+  sources.endpoint = "proxy";
+  sources.timeline = "1-0000000a";
+  EXPECT_THAT(search(), Fails(absl::StatusCode::kFailedPrecondition, "can't be used through proxy"));
+  EXPECT_THAT(found, ElementsAre());
+}
+
 TEST_F(History, ASilentWatchFails) {
   cluster.is_silent = true;
   EXPECT_THAT(search(), Fails(absl::StatusCode::kDeadlineExceeded, "silence"));

@@ -1,6 +1,7 @@
 // Tests which keys undo() writes, where it takes their old values from, and what it does if others write meanwhile.
 #include "history/undo.h"
 
+#include "history/all_keys.h"
 #include "history/undo_writer.h"
 #include "test/foundation/kubernetes/stored_objects.h"
 #include "test/operations/history/fake_cluster.h"
@@ -37,7 +38,7 @@ TEST_F(Undo, ContradictingOptionsAreRefused) {
   EXPECT_EQ(options.check(), absl::OkStatus());
   for (const UndoOptions& bad :
        std::vector<UndoOptions>{{},
-                                {.selection = {.patterns = {"*"}}},
+                                {.selection = {.keys = {""}}},
                                 {.selection = {{"a"}}, .name_space = "shop"},
                                 {.selection = {{"a"}}, .only_deleted = true, .deletes_new = true},
                                 {.name_space = "shop", .detaches = true}})
@@ -59,6 +60,44 @@ TEST_F(Undo, ChangedAndNewKeysNeedTheirOptions) {
   options.deletes_new = true;
   EXPECT_EQ(back_to(4), absl::OkStatus());
   EXPECT_THAT(cluster.values(), ElementsAre(Pair("/a/changed", "old"), Pair("/a/deleted", "old"), Pair("/b", "new")));
+}
+
+TEST_F(Undo, AnEmptyPrefixRestoresAllKeys) {
+  for (const std::string& key : {std::string(1, '\0'), std::string("/a"), std::string("\xff\xff")})
+    cluster.write(key, "old");
+  for (int i = 0; i < 450; ++i) cluster.change("/b/" + std::to_string(i), "old", 0);
+  const auto before = cluster.values();
+  for (const KeySelection& all : {KeySelection{.prefixes = {""}}, {.keys = {"/a"}, .prefixes = {"/b", ""}}}) {
+    cluster.states.emplace_back();
+    options.selection = all;
+    ASSERT_EQ(options.check(), absl::OkStatus());
+    EXPECT_EQ(back_to(4), absl::OkStatus());
+    EXPECT_EQ(cluster.values(), before);
+  }
+}
+
+TEST_F(Undo, EverySpellingOfAllKeysIsRecognized) {
+  const std::string zero(1, '\0');
+  for (const char* key : {"/a/1", "/a/2", "/b"}) cluster.write(key, "v");
+  using Range = std::pair<std::string, std::string>;
+  for (const auto& [key, end] : {Range(zero, zero), {"\x01", zero}, {"/", "0"}, {"/a", zero}, {" ", "\xff"}})
+    EXPECT_TRUE(covers_all_keys(cluster, key, end)) << key;
+  for (const auto& [key, end] : {Range("/a/1", ""), {"/a/", "/a0"}, {"/b", zero}, {" ", "/b"}, {"x", "y"}, {"", "z"}})
+    EXPECT_FALSE(covers_all_keys(cluster, key, end)) << key;
+}
+
+TEST_F(Undo, NoFlagAppliesTheBackupThroughAProxy) {
+  for (int i = 0; i < 8; ++i) cluster.write("/a/1", "new");
+  cluster.compacted = 9;
+  add_backup();
+  sources.endpoint = "proxy";
+  sources.endpoints = {"proxy", "m1"};
+  for (const char* timeline : {"", "1-0000000a"}) {
+    sources.timeline = timeline;
+    EXPECT_THAT(back_to(2), Fails(kFailedPrecondition, "can't be used through proxy"));
+  }
+  EXPECT_THAT(stored.restored_from, ElementsAre());
+  EXPECT_EQ(cluster.revision(), 9);
 }
 
 TEST_F(Undo, NothingIsWrittenWithoutConfirmation) {

@@ -1,8 +1,11 @@
 // Tests the restore of snapshots, the verdicts on data directories, and the choices that the backup commands make.
+#include "auth/auth_store.h"
+#include "datadir/cluster_identity.h"
 #include "offline/backup_checks.h"
 #include "offline/directory_check.h"
 #include "offline/file_usage.h"
 #include "offline/point_in_time.h"
+#include "recovery/user_records.h"
 #include "test/member/recovery/tool_fixture.h"
 #include "test/operations/offline/fake_backup.h"
 
@@ -18,6 +21,31 @@ struct NoNames final : env::NameResolver {
 };
 
 struct Offline : recovery::ToolTest {
+  // Returns the revision and the cluster ID.
+  std::pair<int64_t, ClusterId> restore_as(const std::string& directory, RestoreOptions given) {
+    given.dir.path = root.file(directory);
+    EXPECT_EQ(restore_snapshot(tool, names, given), absl::OkStatus());
+    return {recovery::hash_kv(tool, given.dir.paths().backend_path(), 0).value().revision,
+            datadir::read_cluster_identity(environment, given.dir.paths()).value().cluster};
+  }
+  // Returns a snapshot like options.file, after a change of its records.
+  std::string changed_snapshot(const std::string& name, absl::FunctionRef<void(backend::Engine::Writer&)> change) {
+    make_database(root.file(name + ".db"), {"/a/1", "/a/2", "/b/1"});
+    const auto engine = open_engine(root.file(name + ".db"));
+    EXPECT_EQ(engine->commit(change), absl::OkStatus());
+    EXPECT_EQ(recovery::write_snapshot(tool, *engine, root.file(name)), absl::OkStatus());
+    return root.file(name);
+  }
+  std::string snapshot_with_users(const std::string& name, bool is_enabled, const std::vector<auth::User>& users) {
+    return changed_snapshot(name, [&](backend::Engine::Writer& writer) {
+      writer.put(backend::Bucket::auth, auth::kEnabledKey, std::string(1, static_cast<char>(is_enabled)));
+      for (const auth::User& user : users) writer.put(backend::Bucket::auth_users, user.name, auth::encode(user));
+    });
+  }
+  recovery::UserRecords users_in(const std::string& path) {
+    return recovery::read_users(*backend::open_database_file(files, path).value()).value();
+  }
+
   NoNames names;
   FakeBackup source;
   RestoreOptions options{.file = make_snapshot(), .dir = {root.file("new")}};
@@ -25,6 +53,7 @@ struct Offline : recovery::ToolTest {
 
 TEST_F(Offline, ARestoredMemberCanStart) {
   options.bump_revision = 100;
+  options.mark_compacted = false;
   EXPECT_THAT(restore_snapshot(tool, names, options), Fails(kInvalidArgument, "--mark-compacted"));
   options.mark_compacted = true;
   ASSERT_TRUE(files.create_directories(root.file("new/lost+found")).ok());
@@ -41,7 +70,76 @@ TEST_F(Offline, OnlySkipHashCheckRestoresASnapshotWithAWrongHash) {
   EXPECT_THAT(restore_snapshot(tool, names, options), Fails(kDataLoss, "expected sha256"));
   options.skip_hash_check = true;
   EXPECT_EQ(restore_snapshot(tool, names, options), absl::OkStatus());
+}
+
+TEST_F(Offline, AllMembersGetTheSameHigherRevisionAndANewClusterId) {
+  options.initial_cluster = "a=http://localhost:1,b=http://localhost:2";
+  const auto member = [&](const std::string& name, const std::string& directory, RestoreOptions given) {
+    given.name = name;
+    given.advertise_peer_urls = name == "a" ? "http://localhost:1" : "http://localhost:2";
+    return restore_as(directory, given);
+  };
+  const auto first = member("a", "a", options);
+  EXPECT_EQ(first.first, 1'000'000'004);
+  clock.now_ns += 1'000'000'000'000;
+  EXPECT_EQ(member("b", "b", options), first);
+
+  RestoreOptions as_etcd = RestoreOptions::for_program("etcdutl");
+  as_etcd.file = options.file;
+  as_etcd.initial_cluster = options.initial_cluster;
+  const ClusterId original = membership::bootstrap_cluster_id(
+      membership::bootstrap_members(membership::parse_initial_cluster(options.initial_cluster).value(), options.token)
+          .value());
+  EXPECT_EQ(member("a", "etcd", as_etcd), std::pair(int64_t{4}, original));
   EXPECT_TRUE(log.has("--bump-revision"));
+  EXPECT_NE(first.second, original);
+
+  options.file = snapshot_with_users("other", false, {{.name = "app"}});
+  EXPECT_NE(member("a", "other.etcd", options).second, first.second) << "members with other data must not join";
+  options.bump_revision = 0;
+  EXPECT_EQ(member("a", "kept", options).first, 4);
+}
+
+TEST_F(Offline, ARestoredClusterIsRestoredAboveItsOwnRevision) {
+  const ClusterId first = restore_as("first", options).second;
+  options.file = root.file("again");
+  ASSERT_EQ(recovery::write_snapshot(tool, *open_engine(root.file("first/member/snap/db")), options.file),
+            absl::OkStatus());
+  const auto [revision, cluster] = restore_as("second", options);
+  EXPECT_EQ(revision, 2'000'000'004);
+  EXPECT_NE(cluster, first);
+
+  options.file = changed_snapshot("compacted", [](backend::Engine::Writer& writer) {
+    writer.put(backend::Bucket::meta, backend::kScheduledCompactKey,
+               backend::RevisionKeyBytes(backend::RevisionPair{90, 0}));
+  });
+  EXPECT_EQ(restore_as("third", options).first, 1'000'000'090) << "no record has the last revision";
+  EXPECT_TRUE(recovery::has_reached(*backend::open_database_file(files, options.file).value(), Revision(90)).value());
+}
+
+TEST_F(Offline, ASnapshotHasReachedOnlyItsOwnRevisions) {
+  const auto file = backend::open_database_file(files, options.file).value();
+  for (const int64_t revision : {0, 1, 2, 4, 5})
+    EXPECT_EQ(recovery::has_reached(*file, Revision(revision)).value(), revision <= 4) << revision;
+}
+
+TEST_F(Offline, NewerUsersReplaceTheSnapshotsButNeverDisableAuthentication) {
+  const auth::User old_root{"root", "old", {"root"}}, new_root{"root", "new", {"root"}};
+  options.file = snapshot_with_users("old", true, {old_root, {.name = "leaver"}});
+  restore_as("own", options);
+  EXPECT_THAT(dialog.noted, HasSubstr(R"(those of the snapshot. Authentication is enabled. Users: "leaver", "root".)"));
+
+  options.users_file = snapshot_with_users("newer", true, {new_root, {.name = "joiner"}});
+  restore_as("updated", options);
+  EXPECT_EQ(users_in(root.file("updated/member/snap/db")).values, users_in(options.users_file).values);
+  EXPECT_THAT(dialog.noted, HasSubstr(R"(Deleted since then: user "leaver". Changed since then: user "root". Added)"));
+
+  options.users_file = snapshot_with_users("disabled", false, {new_root});
+  restore_as("protected", options);
+  EXPECT_TRUE(users_in(root.file("protected/member/snap/db")).is_enabled());
+  options.users_file = snapshot_with_users("empty", false, {});
+  EXPECT_THAT(restore_snapshot(tool, names, options), Fails(kFailedPrecondition, "don't include a root user"));
+  EXPECT_FALSE(files.exists(options.dir.paths().member_dir()).value());
 }
 
 TEST_F(Offline, AFailedRestoreRemovesItsFiles) {
