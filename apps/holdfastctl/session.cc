@@ -15,6 +15,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_replace.h"
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "base/url.h"
 #include "cli/standard_input.h"
@@ -293,16 +294,6 @@ client::Client& CommandContext::client() {
   return *client_;
 }
 
-void CommandContext::skip_leaderless_endpoints() {
-  std::vector<std::string> usable = client().endpoints();
-  if (usable.size() < 2) return;
-  const size_t skipped = std::erase_if(usable, [this](const std::string& endpoint) {
-    const auto status = client().call(pb::StatusRequest(), {.timeout = std::chrono::seconds(1), .endpoint = endpoint});
-    return status.ok() && status->leader() == 0;
-  });
-  if (skipped != 0 && !usable.empty()) client().set_endpoints(std::move(usable));
-}
-
 std::vector<std::string> CommandContext::endpoints(bool whole_cluster) {
   if (!whole_cluster) return options().endpoints;
   const auto members = value(client().call(pb::MemberListRequest(), short_call()), cli::kExitError,
@@ -320,7 +311,7 @@ std::string CommandContext::connection_flags() {
     const cli::Flag& flag = *cli::find_flag(flags_, name);
     if (!is_set(name) || !variable_for(name).empty()) continue;
     const std::string value = flag.value();
-    text += fmt::format(" --{}={}", name, shell_word(flag.name == "user" ? value.substr(0, value.find(':')) : value));
+    text += fmt::format(" --{}={}", name, shell_quote(flag.name == "user" ? value.substr(0, value.find(':')) : value));
   }
   return text;
 }
@@ -345,6 +336,8 @@ void CommandContext::expect(absl::Status status, std::string_view form) {
 }
 
 void write(std::string_view text) {
+  const std::string escaped = is_output_terminal() ? escape_controls(text, kLayoutControls) : "";
+  if (is_output_terminal()) text = escaped;
   if (std::fwrite(text.data(), 1, text.size(), stdout) == text.size() && std::fflush(stdout) == 0) return;
   fmt::print(stderr, "Error: can't write the output: {}\n", std::strerror(errno));
   std::_Exit(cli::kExitOutput);
@@ -352,7 +345,7 @@ void write(std::string_view text) {
 
 void CommandDialog::show_progress(std::string_view text) {
   if (text.empty()) return progress_.reset();
-  (progress_ ? *progress_ : progress_.emplace()).show(text);
+  (progress_ ? *progress_ : progress_.emplace()).show(escape_controls(text));
 }
 
 void wait_for(env::Duration duration) {
@@ -360,11 +353,11 @@ void wait_for(env::Duration duration) {
 }
 
 std::string error_text(const absl::Status& status) {
-  const std::string_view text = message(status);
+  std::string text = escape_controls(message(status));
   if (absl::IsDeadlineExceeded(status)) return "context deadline exceeded";
   if (absl::IsCancelled(status) && text.empty()) return "context canceled";
   for (std::string_view known : {"etcdserver: ", "auth: ", "election: "})
-    if (text.starts_with(known)) return std::string(text);
+    if (text.starts_with(known)) return text;
   // gRPC writes the names of its codes in this form, with one exception.
   std::string code = absl::StatusCodeToString(status.code());
   bool in_word = false;

@@ -47,7 +47,8 @@ struct GlobalOptions {
   bool debug = false;
 };
 
-// Writes to standard output at once. Exits if that fails. Thread-safe.
+// Writes to standard output at once. In a terminal, escapes all controls but line feeds and tabs. Exits if that
+// fails. Thread-safe.
 void write(std::string_view text);
 
 // Prints with write().
@@ -91,9 +92,6 @@ class CommandContext {
   client::Client& client();
   // Makes client() begin with a random endpoint, so that many short processes don't all load the first member.
   void spread_load() { spread_load_ = true; }
-  // Stops client() from using members that have no leader, unless no other is left. For commands that make many calls:
-  // they are spread over all endpoints, and one that reaches a partitioned member would time out.
-  void skip_leaderless_endpoints();
   // Returns call options with --command-timeout as the timeout. With `endpoint`, the call goes only to that endpoint.
   client::CallOptions short_call() { return {.timeout = options().command_timeout}; }
   client::CallOptions short_call(const std::string& endpoint) {

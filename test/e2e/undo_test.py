@@ -191,7 +191,8 @@ class WithoutBackup(BackupCase):
         get = ["get", "--prefix", "/"]
         self.assertEqual(subprocess.check_output([harness.CTL, "--endpoints", self.member.url, *get]),
                          b"".join(key + b"\none\ntwo\x1b[2K\n" for key in awkward))
-        for command in get, ["history", "--prefix", "/"], ["du", "/"]:
+        self.member.etcdctl("user", "add", "a\nb\x9b\u202e", "--no-password")
+        for command in get, ["history", "--prefix", "/"], ["du", "/"], ["user", "list"], ["user", "list", "-w", "json"]:
             status, shown = self.in_terminal(*command)
             self.assertEqual(status, 0, shown)
             self.assertNotRegex(shown, "[\0\x1b\x9b\u202e]|a\r\n")
@@ -317,6 +318,18 @@ class Slow(BackupCase):
         self.assertIn(f"revision {revision},", ctl(self, slow, "undo", "--cluster", "--exact-key=/orders", "--to-time", moment, "--dry-run"))
         (event,), _ = history(self, slow, "/orders", "--cluster", "--since", moment)
         self.assertGreaterEqual(event["time"][:19], moment[:19])
+
+    def test_a_clock_within_the_tolerance_includes_no_later_write(self):
+        harness.require(platform.machine() == "x86_64", "shifting a clock needs x86-64")
+        good, _, slow = self.cluster(*[harness.HOLDFAST] * 3).start().members
+        shift_clock(slow, -1)
+        time.sleep(3)  # it notices the step
+        good.put("/orders", "all")
+        moment, revision = self.time_of_state(good)
+        good.etcdctl("del", "/orders")
+        time.sleep(3)  # the slow clock passes `moment` after the mistake
+        plan = ctl(self, slow, "undo", "--exact-key=/orders", "--to-time", moment, "--dry-run", status=None)
+        self.assertNotIn(f"revision {revision + 1},", plan)
 
     def test_ancestor_timeline(self):
         member, = self.cluster().start().members

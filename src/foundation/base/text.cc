@@ -10,7 +10,6 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
-#include "absl/strings/str_replace.h"
 #include "fmt/format.h"
 
 namespace holdfast {
@@ -75,12 +74,6 @@ void append_json_string(std::string& out, std::string_view text, Html html) {
     text.remove_prefix(std::max<size_t>(character.size(), 1));
   }
   out += '"';
-}
-
-std::string shell_word(const std::string& text) {
-  const auto is_plain = [](char c) { return absl::ascii_isalnum(c) || std::string_view("-_./:,=@").contains(c); };
-  if (!text.empty() && std::ranges::all_of(text, is_plain)) return text;
-  return "'" + absl::StrReplaceAll(text, {{"'", "'\\''"}}) + "'";
 }
 
 size_t edit_distance(std::string_view a, std::string_view b) {

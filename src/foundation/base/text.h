@@ -29,9 +29,6 @@ std::string_view trim(std::string_view text, std::string_view which = kWhiteSpac
 // Converts A to Z to lower case, in every locale.
 std::string ascii_lower(std::string_view text);
 
-// Quotes the text if a shell would change it.
-std::string shell_word(const std::string& text);
-
 // Returns the Levenshtein distance. Runs in O(a.size() * b.size()).
 size_t edit_distance(std::string_view a, std::string_view b);
 

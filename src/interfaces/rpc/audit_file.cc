@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "fmt/format.h"
 
@@ -34,7 +35,8 @@ std::string AuditFile::head(std::string_view event, std::string_view user, std::
   return text;
 }
 
-void AuditFile::append(const std::string& line, Priority priority) {
+void AuditFile::append(const std::string& json, Priority priority) {
+  const std::string line = escape_json_controls(json);
   MutexLock lock(mutex_);
   if (waiting_bytes_ + line.size() > (priority == Priority::low ? parts_.buffer_bytes / 8 : parts_.buffer_bytes) &&
       (priority != Priority::required || is_stalled())) {

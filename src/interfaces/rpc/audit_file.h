@@ -39,7 +39,7 @@ class AuditFile {
   // Returns the fields with which each line begins, as a JSON object without its closing brace.
   std::string head(std::string_view event, std::string_view user, std::string_view remote) const;
   // `line` must end with a newline. Doesn't block.
-  void append(const std::string& line, Priority priority = Priority::high);
+  void append(const std::string& json, Priority priority = Priority::high);
   // True if lines arrive faster than the disk accepts them, but false once the disk has stopped accepting any.
   bool is_congested();
   bool is_failing();          // true if writes have failed or hung for kStallTime, or the last fsync has failed

@@ -1,6 +1,7 @@
 #include "jobs/time_keeper.h"
 
 #include <algorithm>
+#include <vector>
 
 #include "mvcc/store.h"
 
@@ -25,11 +26,27 @@ bool is_clock_confirmed(int64_t offset, MemberId self, std::span<const MemberId>
   return counted == 0 || 2 * agreeing > counted;
 }
 
+int64_t clock_deficit(int64_t offset, MemberId self, std::span<const MemberId> voters,
+                      const std::map<MemberId, PeerCache::Peer>& peers) {
+  std::vector<int64_t> ahead;  // for the voters that is_clock_confirmed() counts
+  for (const MemberId id : voters) {
+    const auto peer = peers.find(id);
+    if (peer == peers.end())
+      ahead.push_back(id == self ? 0 : kSkewMax);
+    else if (const std::optional<int64_t> other = peer->second.clock_offset)
+      ahead.push_back(*other - offset);
+  }
+  std::ranges::sort(ahead);
+  return ahead.empty() ? 0 : std::clamp<int64_t>(ahead[ahead.size() / 2], 0, kSkewMax);
+}
+
 void TimeKeeper::run() {
   const env::Instant now = parts_.executor.now();
   const int64_t offset = parts_.executor.clock().unix_nanoseconds() - now.nanoseconds;
-  const bool is_confirmed =
-      is_clock_confirmed(offset, parts_.member.member_id(), parts_.member.cluster()->voters(), parts_.peers.peers());
+  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
+  const std::map<MemberId, PeerCache::Peer> peers = parts_.peers.peers();
+  const bool is_confirmed = is_clock_confirmed(offset, parts_.member.member_id(), voters, peers);
+  if (is_confirmed) deficit_ = clock_deficit(offset, parts_.member.member_id(), voters, peers);
   confirmed_offset_ = is_confirmed ? offset : 0;
   if (!is_confirmed) parts_.peers.refresh(std::chrono::seconds(3));
   if (parts_.reader.can_read_now()) current_until_ = now + kLagMax;  // a single member needn't wake other threads
@@ -46,7 +63,7 @@ void TimeKeeper::run() {
 int64_t TimeKeeper::confirmed_time() const {
   const int64_t time = parts_.executor.clock().unix_nanoseconds(), offset = confirmed_offset_;
   const bool has_jumped = std::abs(time - parts_.executor.now().nanoseconds - offset) > kSkewMax / 2;
-  return offset == 0 || has_jumped || time < 0 || !keeps_up() ? 0 : time / 1000 * 1000;
+  return offset == 0 || has_jumped || time < 0 || !keeps_up() ? 0 : (time + deficit_) / 1000 * 1000;
 }
 
 void TimeKeeper::sample() {

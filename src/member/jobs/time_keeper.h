@@ -18,6 +18,10 @@ namespace holdfast::jobs {
 bool is_clock_confirmed(int64_t offset, MemberId self, std::span<const MemberId> voters,
                         const std::map<MemberId, PeerCache::Peer>& peers);
 
+// Returns how far this member's clock is behind the clocks of a majority, or 0. Only for a confirmed clock. Pure.
+int64_t clock_deficit(int64_t offset, MemberId self, std::span<const MemberId> voters,
+                      const std::map<MemberId, PeerCache::Peer>& peers);
+
 class TimeKeeper final : public PeriodicJob {
  public:
   struct Parts {
@@ -32,7 +36,8 @@ class TimeKeeper final : public PeriodicJob {
   // True if the member has applied all entries that were committed more than kLagMax ago.
   static constexpr env::Duration kLagMax = std::chrono::milliseconds(3500);
   bool keeps_up() const { return parts_.executor.now() < current_until_.load(std::memory_order_relaxed); }
-  // Returns Unix nanoseconds, rounded down to microseconds, or 0 if the time isn't confirmed.
+  // Returns Unix nanoseconds, rounded down to microseconds, or 0 if the time isn't confirmed. It includes the
+  // clock_deficit(), so that a write never seems older than it is.
   int64_t confirmed_time() const;
 
   // These cover the last 86,400 seconds in which the revision changed, and nothing before this process started.
@@ -56,6 +61,7 @@ class TimeKeeper final : public PeriodicJob {
   bool is_reading_ = false;  // used on the executor
   std::atomic<env::Instant> current_until_;
   std::atomic<int64_t> confirmed_offset_ = 0;  // 0: none
+  std::atomic<int64_t> deficit_ = 0;
   mutable Mutex mutex_;
   std::deque<Span> spans_ ABSL_GUARDED_BY(mutex_);
 };

@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "base/errors.h"
+#include "base/quoting.h"
 #include "base/text.h"
 #include "cli/standard_input.h"
 #include "config/library_versions.h"
@@ -63,8 +64,8 @@ std::string similar_flag(const Flags& flags, std::string_view error) {
 
 int fail(const Exit& exit) {
   std::fflush(stdout);
-  if (!exit.error.empty()) fmt::print(stderr, "Error: {}\n", exit.error);
-  if (!exit.advice.empty()) fmt::print(stderr, "{}\n", exit.advice);
+  if (!exit.error.empty()) fmt::print(stderr, "Error: {}\n", escape_controls(exit.error, kLayoutControls));
+  if (!exit.advice.empty()) fmt::print(stderr, "{}\n", escape_controls(exit.advice, kLayoutControls));
   return exit.code;
 }
 
@@ -143,7 +144,9 @@ bool was_closed(int descriptor) {
 }
 
 void confirm(std::string_view question) {
-  fmt::print("{} Type \"yes\": ", question);
+  const bool is_redirected = isatty(STDOUT_FILENO) != 1 && isatty(STDERR_FILENO) == 1;
+  std::fflush(stdout);
+  fmt::print(is_redirected ? stderr : stdout, "{} Type \"yes\": ", question);
   std::fflush(stdout);
   const std::optional<std::string> response = read_line();
   if (response == "yes") return;

@@ -10,6 +10,7 @@
 #include "absl/status/status.h"
 #include "base/errors.h"
 #include "base/log.h"
+#include "base/quoting.h"
 #include "fmt/format.h"
 
 namespace holdfast::preflight {
@@ -45,7 +46,7 @@ class CheckReport : public Logger {
 
  private:
   void print(std::string_view result, std::string_view text) {
-    print_(fmt::format("{:8} {}: {}\n", result, topic_, text));
+    print_(fmt::format("{:8} {}: {}\n", result, topic_, escape_controls(text, "\n")));
   }
 
   Print print_;

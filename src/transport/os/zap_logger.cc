@@ -8,6 +8,7 @@
 #include <set>
 #include <vector>
 
+#include "base/quoting.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "os/journal.h"
@@ -140,10 +141,10 @@ std::string ZapLogger::encode(LogLevel level, std::string_view message, const st
     if (!options_.name.empty()) out += options_.name + "\t";
     out += caller;
     out.push_back('\t');
-    out += message;
+    out += escape_controls(message);
     append_fields(out, fields, "\t{");
     out += fields.empty() ? "\n" : "}\n";
-    return out;
+    return escape_json_controls(std::move(out));
   }
   fmt::format_to(std::back_inserter(out), R"({{"level":"{}","ts":")", to_string(level));
   append_time(out, now_nanoseconds);
@@ -158,7 +159,7 @@ std::string ZapLogger::encode(LogLevel level, std::string_view message, const st
   append_json_string(out, message);
   append_fields(out, fields, ",");
   out += "}\n";
-  return out;
+  return escape_json_controls(std::move(out));
 }
 
 void ZapLogger::append(std::string line) {

@@ -112,6 +112,13 @@ TEST_F(ZapLoggerTest, ConsoleLine) {
             "2026-01-02T15:04:05.012345Z\terror\tb/a.cc:2\tplain\n");
 }
 
+TEST_F(ZapLoggerTest, ControlsAreEscaped) {
+  auto log = logger({.encoding = LogEncoding::console});
+  log->error("a\nb", {{"name", "\xc2\x9b\xe2\x80\xae"}}, {"b/a.cc", 1});
+  log->flush();
+  EXPECT_EQ(lines_.get(), "2026-01-02T15:04:05.012345Z\terror\tb/a.cc:1\ta\\x0ab\t{\"name\":\"\\u009b\\u202e\"}\n");
+}
+
 TEST_F(ZapLoggerTest, Level) {
   auto log = logger({.level = LogLevel::error});
   EXPECT_FALSE(log->enabled(LogLevel::warn));
