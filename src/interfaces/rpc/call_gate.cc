@@ -110,13 +110,26 @@ absl::StatusOr<api::CallContext> CallGate::context(const grpc::Call& call) const
   api::CallContext context = anonymous_context(call);
   if (authenticator_ == nullptr || !authenticator_->enabled()) return context;
   server::Authenticator::Credentials credentials{.token = token_of(call), .certificate = {}};
-  // A gateway in front of the server has a certificate of its own, which doesn't belong to the user (GEN-16).
-  if (common_name_ == CommonName::is_user && call.peer().certificate_verified && !call.metadata("grpcgateway-accept"))
-    credentials.certificate = call.metadata(grpc::kProxiedField) ? std::string_view() : call.peer().identity;
+  if (!credentials.token) credentials.certificate = certificate_name(call);
   auto caller = authenticator_->identify(credentials);
   if (!caller.ok()) return caller.status();
   context.caller = *std::move(caller);
   return context;
+}
+
+std::optional<std::string_view> CallGate::certificate_name(const grpc::Call& call) const {
+  // A gateway in front of the server has a certificate of its own, which doesn't belong to the user (GEN-16).
+  if (common_name_ == CommonName::ignored || !call.peer().certificate_verified || call.metadata("grpcgateway-accept"))
+    return std::nullopt;
+  return call.metadata(grpc::kProxiedField) ? std::string_view() : std::string_view(call.peer().identity);
+}
+
+absl::Status CallGate::check_role_again(const auth::Caller& caller, std::string_view role) const {
+  if (authenticator_ == nullptr) return absl::OkStatus();
+  const auto state = authenticator_->state();
+  const auto& user = state->users.find(caller.username);
+  if (!state->enabled || (user != nullptr && (user->has_root_role() || user->has_role(role)))) return absl::OkStatus();
+  return error(EtcdError::permission_denied);
 }
 
 std::optional<env::Duration> CallGate::token_delay(const grpc::Call& call) const {

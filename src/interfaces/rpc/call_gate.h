@@ -92,6 +92,11 @@ class CallGate {
   absl::StatusOr<api::CallContext> context(const grpc::Call& call) const;
   // Returns a context without a user, for a method that needs none. Ignores the call's credentials.
   api::CallContext anonymous_context(const grpc::Call& call) const;
+  // Returns the user that the call's certificate names, if any. A token takes precedence.
+  std::optional<std::string_view> certificate_name(const grpc::Call& call) const;
+  // For a call that is already running: returns permission_denied unless its caller still has `role` or the root role.
+  // The token may have expired.
+  absl::Status check_role_again(const auth::Caller& caller, std::string_view role) const;
 
   // Rejects a call with `status`, the error of context(). But if the call's token comes from a login that this member
   // hasn't applied yet, retries the method instead, for about five seconds.

@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "auth/auth_store.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "rpc.pb.h"
@@ -27,7 +28,9 @@ std::string permission_failure(const absl::Status& status) {
 }  // namespace
 
 WatchRequests::WatchRequests(Parts parts, watch::WatchSink& sink, env::Duration progress_jitter)
-    : parts_(std::move(parts)), stream_(parts_.hub->open(sink, progress_jitter)) {}
+    : parts_(std::move(parts)),
+      user_(parts_.certificate_user),
+      stream_(parts_.hub->open(sink, progress_jitter, [this](const auto& change) { on_auth_change(change); })) {}
 
 WatchRequests::~WatchRequests() { close(); }
 
@@ -57,10 +60,29 @@ absl::Status WatchRequests::handle(const pb::WatchRequest& request) {
   return absl::OkStatus();
 }
 
-absl::Status WatchRequests::check_permission(std::string_view key, std::string_view end) const {
-  const auto who = parts_.identify();
-  if (!who.ok()) return who.status();
-  return parts_.permissions.may_watch(*who, key, end);
+absl::Status WatchRequests::check_permission(std::string_view key, std::string_view end) {
+  parts_.hub->prepare_create();
+  ASSIGN_OR_RETURN(const auth::Caller who, parts_.identify());
+  if (!who.username.empty()) user_ = who.username;
+  return parts_.permissions.may_watch(who, key, end);
+}
+
+void WatchRequests::on_auth_change(const watch::AuthChange& change) {
+  const auth::AuthState& state = *change.after;
+  const auto& before = change.before->users.find(user_);
+  const auto& after = state.users.find(user_);
+  // A new password revokes the user's tokens. Clients that know it log in, and resume without a gap.
+  if (before != nullptr && after != nullptr && parts_.certificate_user.empty() &&
+      before->user().password != after->user().password) {
+    parts_.hub->drop_watchers(*stream_);
+    return parts_.end(absl::UnavailableError("holdfast: the user's password has changed; log in again"));
+  }
+  if (!state.enabled || (change.before->enabled && before == after)) return;
+  const auth::Caller caller{user_, state.revision};
+  parts_.hub->revoke(*stream_, permission_failure(error(EtcdError::permission_denied)),
+                     [&](std::string_view key, std::string_view end) {
+                       return !state.may(auth::Access::read, caller, key, end).ok();
+                     });
 }
 
 absl::Status WatchRequests::create(const pb::WatchCreateRequest& request) {
@@ -186,25 +208,23 @@ std::unique_ptr<grpc::StreamSession> WatchService::open_stream(grpc::StreamCallR
     return nullptr;
   }
   auto session = std::make_unique<WatchSession>(rpc_, call);
-  // The session keeps the call alive, and the callback belongs to the session.
-  const grpc::StreamCall* asking = call.get();
-  session->begin(open(
-      call->executor(),
-      [this, asking]() -> absl::StatusOr<auth::Caller> {
-        auto context = rpc_.gate.context(*asking);
-        if (!context.ok()) return context.status();
-        return std::move(context->caller);
-      },
-      *session));
-  return session;
-}
-
-std::unique_ptr<WatchRequests> WatchService::open(env::Executor& executor, WatchRequests::Identify identify,
-                                                  watch::WatchSink& sink) {
-  return std::make_unique<WatchRequests>(
+  const auto identify = [this, call]() -> absl::StatusOr<auth::Caller> {
+    ASSIGN_OR_RETURN(api::CallContext context, rpc_.gate.context(*call));
+    return std::move(context.caller);
+  };
+  const auto end = [call](const absl::Status& status) {
+    call->executor().post([call, status] { call->finish(status); });
+  };
+  session->begin(std::make_unique<WatchRequests>(
       WatchRequests::Parts{
-          .permissions = rpc_.services.watch, .hub = hub(executor), .log = log_, .identify = std::move(identify)},
-      sink, jitter());
+          .permissions = rpc_.services.watch,
+          .hub = hub(call->executor()),
+          .log = log_,
+          .identify = identify,
+          .certificate_user = std::string(token_of(*call) ? "" : rpc_.gate.certificate_name(*call).value_or("")),
+          .end = end},
+      *session, jitter()));
+  return session;
 }
 
 env::Duration WatchService::jitter() {

@@ -1,6 +1,6 @@
 // WatchService serves etcdserverpb.Watch, with one watch::WatchHub for each I/O thread. A hub delivers events to the
 // watchers of its thread. WatchRequests validates the requests of one stream, checks their permissions and passes them
-// to the hub.
+// to the hub. It cancels the watchers that lose their permission.
 #pragma once
 
 #include <functional>
@@ -24,7 +24,7 @@ class WatchRequest;
 
 namespace holdfast::rpc {
 
-// Handles the requests of one watch stream, over gRPC or another transport: validates them, checks permissions and
+// Handles the requests of one watch stream: validates them, checks permissions and
 // passes them to the watch hub (WAT-01..06; etcd v3rpc/watch.go recvLoop). Must be used and destroyed on the hub's
 // executor.
 class WatchRequests {
@@ -36,6 +36,10 @@ class WatchRequests {
     std::shared_ptr<watch::WatchHub> hub;  // shared by the streams of a thread
     Logger& log;
     Identify identify;
+    // The stream's user if it has a certificate and no token. Unlike `identify`, it is known while auth is off.
+    std::string certificate_user = {};
+    // Ends the stream, in a later task.
+    std::function<void(const absl::Status&)> end = {};
   };
   // `sink` receives the stream's responses, and must outlive this object. `progress_jitter` is added to the interval of
   // progress notifications, so that streams don't all send them at the same time.
@@ -54,9 +58,11 @@ class WatchRequests {
 
  private:
   absl::Status create(const etcdserverpb::WatchCreateRequest& request);
-  absl::Status check_permission(std::string_view key, std::string_view end) const;
+  absl::Status check_permission(std::string_view key, std::string_view end);
+  void on_auth_change(const watch::AuthChange& change);
 
   const Parts parts_;
+  std::string user_;                 // of the watchers, even after their token has expired; empty: none
   watch::WatchHub::Stream* stream_;  // null: closed
 };
 
@@ -79,9 +85,6 @@ class WatchService {
 
   void register_on(grpc::GrpcServer& server);
 
-  // Opens a watch stream for a transport other than gRPC. Its watchers run on `executor`, where this must be called.
-  std::unique_ptr<WatchRequests> open(env::Executor& executor, WatchRequests::Identify identify,
-                                      watch::WatchSink& sink);
   // Returns the hub of an I/O thread, for watchers inside the server. Thread-safe.
   std::shared_ptr<watch::WatchHub> hub(env::Executor& executor);
 

@@ -38,8 +38,29 @@ bool WatchInbox::take(Next& next) {
     bytes_ -= next.events->memory_bytes();
     pending_events_.add(-static_cast<double>(next.events->size()));
   }
-  awake_ = next.missed_to || next.events;
+  next.has_auth_changes = !auth_changes_.empty();
+  awake_ = next.missed_to || next.events || next.has_auth_changes;
   return awake_;
+}
+
+std::vector<AuthChange> WatchInbox::take_auth_changes() {
+  MutexLock lock(mutex_);
+  return std::exchange(auth_changes_, {});
+}
+
+void WatchInbox::push(const AuthChange& change) {
+  // Each state holds about 10 KB. A hub that is further behind sees only the result of the later changes.
+  constexpr size_t kAuthChangesMax = 256;
+  {
+    MutexLock lock(mutex_);
+    if (auth_changes_.size() < kAuthChangesMax) {
+      auth_changes_.push_back(change);
+    } else {
+      auth_changes_.back().after = change.after;
+    }
+    if (std::exchange(awake_, true)) return;
+  }
+  wake_();
 }
 
 void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision to) {
@@ -98,6 +119,11 @@ void WatchFeed::publish(Revision revision, std::span<const mvcc::Change> changes
     is_incomplete_ = is_incomplete_ || gathered_->memory_bytes() > bytes_max;
     if (is_incomplete_) break;
   }
+}
+
+void WatchFeed::publish(const AuthChange& change) {
+  MutexLock lock(mutex_);
+  for (const auto& inbox : inboxes_) inbox->push(change);
 }
 
 void WatchFeed::flush() {

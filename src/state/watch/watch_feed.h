@@ -2,7 +2,7 @@
 // watch hubs (one hub for each I/O thread), which match them against their watchers. The apply owner copies each change
 // once and wakes each hub once for each batch of entries. Without watchers it does almost nothing. Each hub has a
 // bounded queue, its WatchInbox. If a hub is too slow, its queue is dropped, and the hub must read the missed changes
-// from the store.
+// from the store. Changes of users and roles take the same way, so that a hub learns of them before any later write.
 #pragma once
 
 #include <atomic>
@@ -19,7 +19,16 @@
 #include "mvcc/store.h"
 #include "watch/watch_events.h"
 
+namespace holdfast::auth {
+struct AuthState;
+}
+
 namespace holdfast::watch {
+
+// A change of users or roles, or of whether authentication is enabled.
+struct AuthChange {
+  std::shared_ptr<const auth::AuthState> before, after;  // shared with the auth store and all hubs
+};
 
 // A hub's queue of event batches. Thread-safe.
 class WatchInbox {
@@ -33,9 +42,11 @@ class WatchInbox {
     // If set: the hub must read all changes up to this revision from the store, before it handles `events`.
     std::optional<Revision> missed_to;
     std::shared_ptr<const WatchEvents> events;  // shared by all hubs; may be null
+    bool has_auth_changes = false;              // the hub must handle take_auth_changes() first
   };
   // Takes the oldest entry. Returns false if there is none; the next push then calls `wake` again.
   bool take(Next& next);
+  std::vector<AuthChange> take_auth_changes();
 
   // The oldest revision that the hub still has to read; see mvcc::Store::retain().
   std::atomic<Revision> oldest_needed = Revision();
@@ -44,6 +55,7 @@ class WatchInbox {
   friend class WatchFeed;
   // If `events` is null or doesn't fit, the hub must read up to `to` from the store.
   void push(const std::shared_ptr<const WatchEvents>& events, Revision to);
+  void push(const AuthChange& change);
   void skip_to(Revision to);
   void drop_queue() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
@@ -54,6 +66,7 @@ class WatchInbox {
   std::deque<std::shared_ptr<const WatchEvents>> queue_ ABSL_GUARDED_BY(mutex_);  // shared with the other hubs
   size_t bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   std::optional<Revision> missed_to_ ABSL_GUARDED_BY(mutex_);
+  std::vector<AuthChange> auth_changes_ ABSL_GUARDED_BY(mutex_);
   bool awake_ ABSL_GUARDED_BY(mutex_) = false;  // the hub was woken and hasn't found the queue empty since
 };
 
@@ -66,6 +79,8 @@ class WatchFeed {
 
   // Call this after each write transaction with changes. Copies the changes' bytes.
   void publish(Revision revision, std::span<const mvcc::Change> changes);
+  // Call this when `change.after` is in force, and before any later write. It reaches the hubs without flush().
+  void publish(const AuthChange& change);
   // Sends the published changes to the hubs. Call it at the end of each batch of entries.
   void flush();
   // Call this when a snapshot was installed. The hubs must then read everything they missed from `store` (WAT-19).

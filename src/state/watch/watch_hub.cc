@@ -33,8 +33,10 @@ WatchHub::~WatchHub() { unsubscribe(); }
 
 // --- requests ---
 
-WatchStream* WatchHub::open(WatchSink& sink, env::Duration progress_jitter) {
+WatchStream* WatchHub::open(WatchSink& sink, env::Duration progress_jitter,
+                            std::function<void(const AuthChange&)> on_auth_change) {
   Stream& stream = table_.add_stream(sink, options_.progress_interval + progress_jitter);
+  stream.on_auth_change = std::move(on_auth_change);
   stream.next_tick = executor_.now() + stream.progress_interval;
   metrics_.streams.add(1);
   return &stream;
@@ -42,7 +44,7 @@ WatchStream* WatchHub::open(WatchSink& sink, env::Duration progress_jitter) {
 
 void WatchHub::close(Stream* stream) {
   executor_.cancel(stream->progress_timer);
-  while (!stream->by_id.empty()) forget(*stream->by_id.begin());
+  drop_watchers(*stream);
   std::erase(progress_wanted_, stream->index);
   table_.remove_stream(*stream);
   metrics_.streams.add(-1);
@@ -58,6 +60,8 @@ void WatchHub::refuse(Stream& stream, std::string_view reason) {
   writer.put_bool(watch_field::kCanceled, true);
   writer.put_bytes(watch_field::kCancelReason, reason);
   sender_.send_control(stream, store ? store->current_revision() : position(), kInvalidWatchId, fields);
+  if (table_.size() == 0) unsubscribe();
+  end_turn();
 }
 
 void WatchHub::create(Stream& stream, const WatchOptions& watch) {
@@ -125,6 +129,41 @@ void WatchHub::sample(size_t limit, absl::FunctionRef<void(const Sampled&)> visi
   });
 }
 
+// --- permissions ---
+
+void WatchHub::prepare_create() {
+  if (inbox_ == nullptr) subscribe();
+  apply_auth_changes();
+}
+
+void WatchHub::apply_auth_changes() {
+  for (const AuthChange& change : inbox_->take_auth_changes())
+    table_.for_each_stream([&](const Stream& stream) {
+      if (stream.on_auth_change && !stream.by_id.empty()) stream.on_auth_change(change);
+    });
+}
+
+void WatchHub::revoke(Stream& stream, std::string_view reason,
+                      absl::FunctionRef<bool(std::string_view key, std::string_view end)> is_denied) {
+  std::string fields;
+  wire::Writer writer(fields);
+  writer.put_bool(watch_field::kCanceled, true);
+  writer.put_bytes(watch_field::kCancelReason, reason);
+  for (const uint32_t watcher : std::vector(stream.by_id.begin(), stream.by_id.end())) {
+    const WatcherSlot w = table_[watcher];
+    if (w.group == kNoGroup) continue;  // it is cancelled already
+    if (const auto [key, end] = table_.range_of(w); !is_denied(key, end)) continue;
+    // A client that resumes after the header's revision must miss nothing.
+    const Revision reached = w.group == kSynced ? position_of(watcher) : Revision(w.min_revision - 1);
+    forget(watcher);
+    sender_.send_control(stream, reached, w.id, fields);
+  }
+}
+
+void WatchHub::drop_watchers(Stream& stream) {
+  while (!stream.by_id.empty()) forget(*stream.by_id.begin());
+}
+
 // --- live events ---
 
 void WatchHub::subscribe() {
@@ -172,6 +211,7 @@ void WatchHub::run_live() {
   while (inbox_ != nullptr && fanout_ == nullptr) {
     if (batch_ == nullptr) {
       if (!inbox_->take(next)) break;
+      if (next.has_auth_changes) apply_auth_changes();
       if (next.missed_to) fall_behind(*next.missed_to);
       batch_ = std::move(next.events);
       batch_at_ = 0;
@@ -188,6 +228,7 @@ void WatchHub::run_live() {
       break;
     }
   }
+  if (table_.size() == 0) unsubscribe();
   end_turn();
 }
 

@@ -15,7 +15,8 @@
 //
 // Guarantees: a watcher gets its events in order, without gaps or duplicates. All events of one revision are in one
 // response (unless the client requested fragments). The `created` response comes before all events. A progress response
-// with revision R comes after all events <= R.
+// with revision R comes after all events <= R. A stream's owner learns of a change of permissions before the stream
+// gets any event of a later write.
 //
 // The hub handles requests, live events and progress itself. Its WatcherTable stores the watchers, its WatchSender
 // sends their responses, and its WatchCatchUp serves those that are behind.
@@ -49,9 +50,20 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   WatchHub& operator=(const WatchHub&) = delete;
 
   // Opens a stream. The sink must outlive it. `progress_jitter` is added to the progress interval, so that streams
-  // don't all send at the same time (WAT-16).
-  Stream* open(WatchSink& sink, env::Duration progress_jitter);
+  // don't all send at the same time (WAT-16). While the stream has watchers, `on_auth_change` gets each change of users
+  // and roles. Of the hub's methods, it may call only revoke() and drop_watchers().
+  Stream* open(WatchSink& sink, env::Duration progress_jitter,
+               std::function<void(const AuthChange&)> on_auth_change = {});
   void close(Stream* stream);
+
+  // Call this before checking a new watcher's permission, and then create() or refuse() in the same task. The watcher's
+  // stream then gets all changes of permissions after that check, and none from before this call.
+  void prepare_create();
+  // Cancels the watchers for whose ranges `is_denied` returns true.
+  void revoke(Stream& stream, std::string_view reason,
+              absl::FunctionRef<bool(std::string_view key, std::string_view end)> is_denied);
+  // Removes all watchers without a response.
+  void drop_watchers(Stream& stream);
 
   // Handle a client's requests. Responses go to the stream's sink, as in etcd's recvLoop.
   void create(Stream& stream, const WatchOptions& watch);
@@ -81,6 +93,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   // --- live events from the feed ---
   void subscribe();
   void unsubscribe();
+  void apply_auth_changes();
   void run_live();
   void post_live();
   void fall_behind(Revision to);

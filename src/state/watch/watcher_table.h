@@ -47,6 +47,8 @@ struct WatcherSlot {
   uint16_t flags = 0;
 };
 
+struct AuthChange;
+
 // The state of one watch stream: its watchers and its progress timer. Users of the hub may only call memory_bytes().
 struct WatchStream {
   // Orders watchers by their ids, which are stored in the table.
@@ -69,8 +71,9 @@ struct WatchStream {
 
   static constexpr size_t kWatcherBytes = 128;
   WatchSink& sink;
-  size_t key_bytes = 0;  // of the watched keys and range ends
-  uint32_t index = 0;    // in the table
+  std::function<void(const AuthChange&)> on_auth_change;  // may be empty
+  size_t key_bytes = 0;                                   // of the watched keys and range ends
+  uint32_t index = 0;                                     // in the table
   absl::btree_set<uint32_t, ById> by_id;
   int64_t next_id = 0;
   uint32_t compacted = 0;  // number of watchers with kCompacted

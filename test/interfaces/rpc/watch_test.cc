@@ -1,6 +1,7 @@
 // Tests the watch service over a real socket, with grpc++ as the client.
 #include <gmock/gmock.h>
 
+#include "auth/auth_store.h"
 #include "rpc.pb.h"
 #include "test/interfaces/rpc/grpc_world.h"
 
@@ -169,6 +170,159 @@ TEST_F(WatchTest, PermissionFailureIsWrapped) {
   EXPECT_EQ(reason(), "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
   who = error(EtcdError::invalid_auth_token);
   EXPECT_EQ(reason(), "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");
+}
+
+// One stream of the user ann, who may read "a" and "b". Its hub runs only in settle(), so it lags behind the changes.
+class WatchAccessTest : public WatchTest, public api::Watch, public watch::WatchSink {
+ protected:
+  using Lines = std::vector<std::string>;
+
+  WatchAccessTest() {
+    users.on_change([this](auto before, auto after) { w.member.feed->publish({before, after}); });
+    EXPECT_TRUE(users.add_user("root", "hash", false).ok() && users.grant_role("root", "root").ok());
+    EXPECT_TRUE(users.add_user("ann", "hash", false).ok());
+    for (const char* key : {"a", "b"}) {
+      const auth::Permission permission{.key = key};
+      EXPECT_TRUE(users.add_role(key).ok() && users.grant_permission(key, &permission).ok());
+      EXPECT_TRUE(users.grant_role("ann", key).ok());
+    }
+  }
+
+  void connect(std::string certificate_user = "") {
+    const auto identify = [this]() -> absl::StatusOr<auth::Caller> {
+      if (has_token_expired) return error(EtcdError::invalid_auth_token);
+      return users.enabled() ? auth::Caller{"ann", users.revision()} : auth::Caller();
+    };
+    requests.emplace(WatchRequests::Parts{.permissions = *this,
+                                          .hub = hub,
+                                          .log = w.log,
+                                          .identify = identify,
+                                          .certificate_user = std::move(certificate_user),
+                                          .end = [this](const absl::Status& status) { ended = status; }},
+                     *this, env::Duration());
+  }
+  void start_watch(const std::string& key, int64_t start = 0) {
+    pb::WatchRequest request = create(key);
+    request.mutable_create_request()->set_start_revision(start);
+    EXPECT_TRUE(requests->handle(request).ok());
+  }
+  void watch_both() {
+    ASSERT_TRUE(users.enable().ok());
+    connect();
+    start_watch("a");
+    start_watch("b");
+  }
+  // Returns the values of the new events, and the IDs of the watchers that have lost their permission.
+  Lines settle() {
+    w.world.run_ready();
+    return std::exchange(lines, {});
+  }
+
+  absl::Status may_watch(const auth::Caller& who, std::string_view key, std::string_view end) const override {
+    return users.may_range(who, key, end);
+  }
+  void append_header(std::string&, Revision) const override {}
+  void send_pieces(std::unique_ptr<Pieces> response) override { send({}, SharedBytes(*read_whole(*response))); }
+  void send(std::string head, SharedBytes tail) override {
+    pb::WatchResponse response;
+    ASSERT_TRUE(response.ParseFromString(head + std::string(tail.view())));
+    for (const auto& event : response.events()) lines.push_back(event.kv().value());
+    if (!response.canceled()) return;
+    EXPECT_EQ(response.cancel_reason(), "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
+    lines.push_back(fmt::format("denied {}", response.watch_id()));
+  }
+  size_t waiting_bytes() const override { return waiting; }
+
+  server::V3World w;
+  auth::AuthStore users;
+  watch::WatchMetrics metrics{w.metrics};
+  const std::shared_ptr<watch::WatchHub> hub = std::make_shared<watch::WatchHub>(
+      w.member.feed, w.world.owner, metrics, watch::WatchHub::Options{[](std::string&, Revision) {}});
+  Lines lines;
+  absl::Status ended;
+  size_t waiting = 0;
+  bool has_token_expired = false;
+  std::optional<WatchRequests> requests;
+};
+
+// WAT-06
+TEST_F(WatchAccessTest, OnlyTheRevokedWatcherEndsAndGetsNoLaterWrite) {
+  watch_both();
+  has_token_expired = true;
+  ASSERT_TRUE(users.add_user("bob", "hash", false).ok() && users.change_password("root", "new").ok());
+  w.put("a", "before");
+  EXPECT_EQ(settle(), Lines{"before"});
+  ASSERT_TRUE(users.revoke_role("ann", "a").ok());
+  w.put("a", "secret");
+  w.put("b", "permitted");
+  ASSERT_TRUE(users.grant_role("ann", "a").ok());
+  EXPECT_EQ(settle(), (Lines{"denied 0", "permitted"}));
+  ASSERT_TRUE(users.delete_user("ann").ok());
+  EXPECT_EQ(settle(), Lines{"denied 1"});
+  EXPECT_EQ(hub->watchers(), 0u);
+  EXPECT_TRUE(ended.ok());
+}
+
+TEST_F(WatchAccessTest, WatcherThatIsBehindIsCancelledToo) {
+  watch_both();
+  waiting = SIZE_MAX;
+  w.put("a", "unread");
+  w.put("b", "kept");
+  EXPECT_EQ(settle(), Lines{});
+  ASSERT_TRUE(users.revoke_permission("a", "a", "").ok());
+  w.put("a", "secret");
+  EXPECT_EQ(settle(), Lines{"denied 0"});
+  waiting = 0;
+  requests->on_drained();
+  EXPECT_EQ(settle(), Lines{"kept"});
+}
+
+TEST_F(WatchAccessTest, EarlierRevocationSparesANewWatcher) {
+  watch_both();
+  ASSERT_TRUE(users.revoke_role("ann", "a").ok() && users.grant_role("ann", "a").ok());
+  start_watch("a");
+  w.put("a", "new");
+  EXPECT_EQ(settle(), (Lines{"denied 0", "new"}));
+}
+
+TEST_F(WatchAccessTest, RevocationAfterManyChangesOrInASnapshot) {
+  watch_both();
+  for (int i = 0; i < 300; ++i) ASSERT_TRUE(users.add_role(std::to_string(i)).ok());
+  ASSERT_TRUE(users.delete_role("a").ok());
+  w.put("a", "secret");
+  EXPECT_EQ(settle(), Lines{"denied 0"});
+  ASSERT_TRUE(users.load({.enabled = std::string(1, '\1')}).ok());
+  w.put("b", "secret");
+  w.member.feed->restore(w.member.store_now);
+  EXPECT_EQ(settle(), Lines{"denied 1"});
+}
+
+TEST_F(WatchAccessTest, EnablingAuthEndsAnonymousWatchers) {
+  connect();
+  start_watch("a");
+  ASSERT_TRUE(users.enable().ok());
+  w.put("a", "secret");
+  EXPECT_EQ(settle(), Lines{"denied 0"});
+}
+
+TEST_F(WatchAccessTest, CertificateOutlastsEnablingAuthAndANewPassword) {
+  connect("ann");
+  start_watch("a");
+  start_watch("c");
+  ASSERT_TRUE(users.enable().ok() && users.change_password("ann", "new").ok());
+  w.put("a", "permitted");
+  EXPECT_EQ(settle(), (Lines{"denied 1", "permitted"}));
+}
+
+TEST_F(WatchAccessTest, NewPasswordAsksForANewLogin) {
+  watch_both();
+  ASSERT_TRUE(users.change_password("ann", "new").ok());
+  const Revision revision = w.put("a", "later");
+  EXPECT_EQ(settle(), Lines{});
+  EXPECT_TRUE(absl::IsUnavailable(ended));
+  connect();
+  start_watch("a", revision.value);
+  EXPECT_EQ(settle(), Lines{"later"});
 }
 
 // GEN-08 GEN-09
