@@ -14,6 +14,7 @@ from authority import Authority
 from proxy_harness import TIMEOUT, ProxyCase, Stream, metric, page
 
 if rpc.available:
+    import v3election_pb2
     import v3lock_pb2
     from rpc import grpc, pb
 
@@ -56,14 +57,55 @@ class ProxyTest(ProxyCase):
         self.client.Put(key=b"k", value=b"secret")
         root, ann, bob = self.enable_auth()
         self.assertIn("secret", self.cached(ann))
+        reads = self.server_requests("Range")
+        self.eventually(lambda: "secret" in self.cached(ann) and self.proxy.metric("cache_hits") > 0)
+        self.assertEqual(self.server_requests("Range") - reads, self.proxy.metric("cache_misses") - 1)
         self.assertIn("permission denied", self.cached(bob))
         self.assertIn("user name is empty", self.cached())
-        self.client.call("UserRevokeRole", pb.AuthUserRevokeRoleRequest(name="ann", role="k"), metadata=root)
+        self.direct.call("UserRevokeRole", pb.AuthUserRevokeRoleRequest(name="ann", role="k"), metadata=root)
         self.assertIn("permission denied", self.cached(ann))
-        log = self.proxy.wait_for(r'{\"name\":\"ann\",\"role\":\"k\"}').wait_for("UserRevokeRole").log()
+        self.client.call("UserGrantRole", pb.AuthUserGrantRoleRequest(user="ann", role="k"), metadata=root)
+        log = self.proxy.wait_for(r'{\"user\":\"ann\",\"role\":\"k\"}').wait_for("UserGrantRole").log()
         for secret in (r'\"pw\"', root[0][1]):
             self.assertNotIn(secret, log)
         self.eventually(lambda: page(self.proxy.url + "/proxy/health")[0] == 200)
+
+    def test_anonymous_reads_end_when_a_member_enables_auth(self):  # PRX-05
+        self.start("--namespace=ns/")
+        self.direct.UserAdd(name="root", password="pw")
+        self.direct.UserGrantRole(user="root", role="root")
+        self.eventually(lambda: self.is_answered_by_proxy(self.cached))
+        self.direct.AuthEnable()
+        self.eventually(lambda: metric(self.server.url + "/metrics", "etcd_debugging_mvcc_watcher_total") == 0)
+        self.assertIn("user name is empty", self.cached())
+
+    def test_revocation_ends_waiting_calls_and_streams(self):  # ELC-06
+        self.start()
+        root, _, bob = self.enable_auth()
+
+        def as_root(method, **fields):
+            return self.direct.call(method, getattr(pb, rpc.REQUESTS[method])(**fields), metadata=root)
+
+        def start(path, request):
+            return self.direct.channel.unary_stream(path)(request.SerializeToString(), timeout=TIMEOUT, metadata=bob)
+        as_root("RoleAdd", name="holdfast:backup")
+        as_root("RoleGrantPermission", name="holdfast:backup", perm={"permType": "READWRITE", "key": b"e/", "range_end": b"e0"})
+        as_root("UserGrantRole", user="bob", role="holdfast:backup")
+        as_root("LeaseGrant", ID=1, TTL=600)
+        as_root("Put", key=b"e/holder")
+        for number in range(24):  # more than the connection's buffers take
+            as_root("Put", key=b"%d" % number, value=bytes(1 << 20))
+        lock = self.direct.channel.unary_unary("/v3lockpb.Lock/Lock").future(
+            v3lock_pb2.LockRequest(name=b"e", lease=1).SerializeToString(), timeout=TIMEOUT, metadata=bob)
+        streams = [start("/v3electionpb.Election/Observe", v3election_pb2.LeaderRequest(name=b"e")),
+                   start("/etcdserverpb.Maintenance/Snapshot", pb.SnapshotRequest())]
+        for stream in streams:
+            next(stream)
+        self.eventually(lambda: metric(self.server.url + "/metrics", "etcd_debugging_mvcc_watcher_total") == 2)
+        as_root("UserRevokeRole", name="bob", role="holdfast:backup")
+        self.assertRaisesRegex(grpc.RpcError, "permission denied", lock.result)
+        for stream in streams:
+            self.assertRaisesRegex(grpc.RpcError, "PERMISSION_DENIED", list, stream)
 
     def test_namespace(self):  # PRX-11
         self.start("--namespace=ns/")

@@ -109,14 +109,22 @@ class ProxyWatchTest(ProxyCase):
         self.put()
         self.assertEqual(len(quiet.next().events), 1)
 
-    def test_each_user_needs_the_permission(self):  # PRX-11
+    def test_each_user_needs_the_permission(self):  # PRX-11 WAT-06
         self.start()
+        anonymous = self.watch_stream()
+        anonymous.create(key=b"k")
         root, ann, bob = self.enable_auth()
-        first_subscriber, other = self.watch_stream(ann), self.watch_stream(root)
-        for stream in (first_subscriber, other):
+        self.assertIn("permission denied", anonymous.next().cancel_reason)
+        other, *revoked = (self.watch_stream(metadata) for metadata in (root, ann, self.log_in("ann")))
+        revoked.append(self.watch_stream(ann, self.direct))
+        for stream in (other, *revoked):
             self.assertFalse(stream.create(key=b"k").canceled)
-        self.expect_server_watchers(1)
-        self.client.call("UserRevokeRole", pb.AuthUserRevokeRoleRequest(name="ann", role="k"), metadata=root)
+        self.expect_server_watchers(3)
+        self.direct.call("UserRevokeRole", pb.AuthUserRevokeRoleRequest(name="ann", role="k"), metadata=root)
+        self.put(b"secret", root)
+        for stream in revoked:
+            self.assertIn("permission denied", stream.next().cancel_reason)
+        self.assertEqual(other.next().events[0].kv.value, b"secret")
         for metadata, reason in ((bob, "permission denied"), (ann, "permission denied"), (None, "user name is empty"),
                                  ([("token", "forged.1")], "invalid auth token")):
             self.assertIn(reason, self.watch_stream(metadata).create(key=b"k").cancel_reason)
@@ -124,19 +132,16 @@ class ProxyWatchTest(ProxyCase):
     def test_a_watcher_does_not_live_on_the_token_of_its_group(self):  # PRX-07
         self.start()
         root, ann, _ = self.enable_auth()
-        first_subscriber, other = self.watch_stream(root), self.watch_stream(ann)
-        for stream in (first_subscriber, other):
+        streams = [self.watch_stream(ann), self.watch_stream(self.log_in("ann"))]
+        for stream in streams:
             stream.create(key=b"k")
         self.expect_server_watchers(1)
-        self.client.call("UserDelete", pb.AuthUserDeleteRequest(name="ann"), metadata=root)
-        self.server.stop()
-        self.server.launch()
-        self.eventually(lambda: self.server.listens() and "ready to serve" in self.server.log().rpartition("Running: ")[2])
-        self.connect(self.server).call("Put", pb.PutRequest(key=b"k"), metadata=root)
-        self.assertEqual(len(first_subscriber.next().events), 1)
-        self.assertRaisesRegex(Exception, "invalid auth token", other.next)
+        self.direct.call("UserChangePassword", pb.AuthUserChangePasswordRequest(name="ann", password="new"), metadata=root)
+        self.put(b"secret", root)
+        for stream in streams:
+            self.assertRaisesRegex(grpc.RpcError, "(?s)UNAVAILABLE.*invalid auth token", stream.next)
 
-    def test_a_group_outlives_its_member_and_the_rights_of_its_first_subscriber(self):  # PRX-07
+    def test_a_group_outlives_its_member(self):  # PRX-07
         cluster = Cluster(*[harness.HOLDFAST] * 3)
         self.addCleanup(cluster.close)
         cluster.flags = ["--bcrypt-cost=4"]
@@ -144,20 +149,16 @@ class ProxyWatchTest(ProxyCase):
         self.proxy = self.start_proxy(",".join(member.url for member in members))
         self.client = self.connect(self.proxy)
         root, ann, _ = self.enable_auth()
-        first_subscriber, other = self.watch_stream(ann), self.watch_stream(root)
-        for stream in (first_subscriber, other):
+        streams = self.watch_stream(ann), self.watch_stream(self.log_in("ann"))
+        for stream in streams:
             stream.create(key=b"k")
 
         def watching():
             return [m for m in members if metric(m.url + "/metrics", "etcd_debugging_mvcc_watcher_total")]
         self.eventually(lambda: len(watching()) == 1 and self.proxy.metric("watchers_coalescing") == 1)
-        self.client.call("UserRevokeRole", pb.AuthUserRevokeRoleRequest(name="ann", role="k"), metadata=root)
-        for member in members:  # all have applied it
-            self.connect(member).call("Range", pb.RangeRequest(key=b"k"), metadata=root)
         members.pop(members.index(watching()[0])).kill()
-        self.assertRaisesRegex(grpc.RpcError, "(?s)UNAVAILABLE.*permission denied", first_subscriber.next)
         self.eventually(lambda: "header" in self.client.answer("Put", pb.PutRequest(key=b"k"), root))
-        self.assertEqual(other.next().events[0].kv.version, 1)
+        self.assertEqual([stream.next().events[0].kv.version for stream in streams], [1, 1])
 
         strict = self.watch_stream(root + [("hasleader", "true")])
         with self.assertRaisesRegex(grpc.RpcError, "no leader"):

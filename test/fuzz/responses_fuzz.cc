@@ -110,7 +110,8 @@ class ProxyRun {
   grpc::GrpcServer server_{{}};
   client::FakeTransport transport_;
   client::AsyncClient client_{transport_, options()};
-  const proxy::Upstream upstream_{client_, metrics_, log_, (settings_ & 4) != 0 ? "a" : "", logs_messages_};
+  proxy::Logins logins_;
+  const proxy::Upstream upstream_{client_, metrics_, log_, logins_, (settings_ & 4) != 0 ? "a" : "", logs_messages_};
   std::optional<client::Leasing> leasing_;
   std::optional<proxy::Forwarder> forwarder_;
   proxy::WatchProxy watches_{upstream_, server_};

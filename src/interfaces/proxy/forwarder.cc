@@ -27,12 +27,9 @@ std::set<std::string_view> repeatable_paths() {
           path_of<pb::MemberListRequest>, path_of<pb::StatusRequest>,          "/v3electionpb.Election/Leader"};
 }
 
-// True if the method removes keys or permissions, and the proxy can't tell which.
+// True if the method removes keys, and the proxy can't tell which, or ends the access of anonymous clients.
 bool clears_cache(const grpc::MethodInfo& method) {
-  for (const std::string_view name : {"Compact", "LeaseRevoke", "AuthEnable", "UserDelete", "UserChangePassword",
-                                      "UserRevokeRole", "RoleDelete", "RoleGrantPermission", "RoleRevokePermission"})
-    if (method.name == name) return true;
-  return false;
+  return method.name == "Compact" || method.name == "LeaseRevoke" || method.name == "AuthEnable";
 }
 
 // False if the cluster has certainly refused the request.
@@ -141,6 +138,7 @@ Forwarder::Forwarder(const Upstream& upstream, Options options)
       options_(options),
       repeatable_(repeatable_paths()),
       cache_(upstream.executor().clock(), upstream.metrics, options.memory_bytes),
+      anonymous_(std::make_shared<AnonymousAccess>(upstream)),
       auth_check_(upstream.client) {
   if (options_.leasing != nullptr) check_for_auth();
 }
@@ -163,6 +161,7 @@ void Forwarder::register_on(grpc::GrpcServer& server) {
   register_with_keys<pb::DeleteRangeRequest>(server);
   register_with_keys<pb::TxnRequest>(server);
   register_with_keys<pb::LeaseTimeToLiveRequest>(server);
+  register_with_keys<pb::AuthenticateRequest>(server);
   for (const auto* method : api_methods()) {
     const std::string path = "/" + method->service()->full_name() + "/" + method->name();
     if (server.find(path) != nullptr) continue;
@@ -198,17 +197,48 @@ void Forwarder::forward(const grpc::UnaryCallRef& call) {
 void Forwarder::serve(const grpc::UnaryCallRef& call, const pb::RangeRequest& request) {
   const ClientIdentity caller(*call);
   // Only the cluster knows whether it has a leader.
-  if (request.serializable() && !caller.require_leader)
-    if (SharedBytes cached = cache_.find(caller.token, request); !cached.is_nil())
-      return upstream_.finish(*call, {{}, std::move(cached)});
-  auto keep = [this, token = caller.token, request, generation = cache_.generation()](const absl::Status& status,
-                                                                                      const SharedBytes& response) {
+  if (!request.serializable() || caller.require_leader) return read_from_cluster(call, request);
+  SharedBytes cached = cache_.find(caller.token, request);
+  if (cached.is_nil()) return read_from_cluster(call, request);
+  if (caller.token.empty() && anonymous_->is_confirmed()) return upstream_.finish(*call, {{}, std::move(cached)});
+  respond_if_permitted(call, request, std::move(cached));
+}
+
+// A member checks the permissions for both branches of a transaction, so this one is checked like the read, but reads
+// nothing.
+void Forwarder::respond_if_permitted(const grpc::UnaryCallRef& call, const pb::RangeRequest& request,
+                                     SharedBytes cached) {
+  pb::TxnRequest check;
+  *check.add_failure()->mutable_request_range() = request;
+  auto bytes = with_prefix(upstream_.key_prefix, std::move(check));
+  if (!bytes.ok()) return call->finish(bytes.status());
+  auto done = [this, call, request, cached = std::move(cached)](const absl::Status& status, std::string_view) {
+    if (is(status, EtcdError::not_supported_for_learner)) return read_from_cluster(call, request);
+    if (!status.ok()) return call->finish(status);
+    upstream_.finish(*call, {{}, cached});
+  };
+  auto sent = upstream_.client.unary({path_of<pb::TxnRequest>, client::Retry::always, *std::move(bytes)},
+                                     forwarding_options(*call), std::move(done));
+  call->on_cancel([sent = std::move(sent)] { sent->cancel(); });
+}
+
+void Forwarder::read_from_cluster(const grpc::UnaryCallRef& call, const pb::RangeRequest& request) {
+  auto keep = [this, token = ClientIdentity(*call).token, request, generation = cache_.generation()](
+                  const absl::Status& status, const SharedBytes& response) {
     if (!status.ok()) return;
     const int64_t revision = client::revision_of(response);
     note_revision(revision);
     cache_.add(token, request, generation, revision, response);
   };
   send_with_keys(call, request, std::move(keep));
+}
+
+void Forwarder::serve(const grpc::UnaryCallRef& call, const pb::AuthenticateRequest& request) {
+  send(call, std::string(call->request()), nullptr,
+       [this, user = request.name()](const absl::Status& status, const SharedBytes& response) {
+         if (pb::AuthenticateResponse login; status.ok() && rpc::parse(response, login) && !login.token().empty())
+           upstream_.logins.add(login.token(), user);
+       });
 }
 
 void Forwarder::serve(const grpc::UnaryCallRef& call, const pb::LeaseTimeToLiveRequest& request) {

@@ -1,5 +1,5 @@
 // Forwarder passes unary calls and server streams on to the cluster. It prepends the --namespace prefix to keys, serves
-// serializable reads from the cache, and invalidates cache entries on writes (PRX-05, PRX-11).
+// serializable reads from the cache while their users may read the keys, and invalidates cache entries on writes (PRX-05, PRX-11).
 #pragma once
 
 #include <memory>
@@ -9,6 +9,7 @@
 #include "client/leasing.h"
 #include "client/steps.h"
 #include "grpc/grpc_server.h"
+#include "proxy/anonymous_access.h"
 #include "proxy/range_cache.h"
 #include "proxy/upstream.h"
 
@@ -23,6 +24,7 @@ class Forwarder {
   };
   // `upstream` and `leasing` must outlive the forwarder, which must outlive the server's calls.
   Forwarder(const Upstream& upstream, Options options);
+  ~Forwarder() { anonymous_->close(); }
 
   // Registers a forwarding handler for each method of etcd's API that has no handler on `server` yet. Client-streaming
   // methods (Watch, LeaseKeepAlive) can't be forwarded, so their handlers must be registered first.
@@ -40,6 +42,9 @@ class Forwarder {
 
   void forward(const grpc::UnaryCallRef& call);
   void serve(const grpc::UnaryCallRef& call, const pb::RangeRequest& request);
+  void read_from_cluster(const grpc::UnaryCallRef& call, const pb::RangeRequest& request);
+  void respond_if_permitted(const grpc::UnaryCallRef& call, const pb::RangeRequest& request, SharedBytes cached);
+  void serve(const grpc::UnaryCallRef& call, const pb::AuthenticateRequest& request);
   void serve(const grpc::UnaryCallRef& call, const pb::LeaseTimeToLiveRequest& request);
   template <class Write>
   void serve(const grpc::UnaryCallRef& call, const Write& request);
@@ -50,6 +55,7 @@ class Forwarder {
   const Options options_;
   const std::set<std::string_view> repeatable_;  // paths
   RangeCache cache_;
+  const std::shared_ptr<AnonymousAccess> anonymous_;  // shared with its watcher
   int64_t newest_revision_ = 0;
   // Leased keys are returned without a permission check, so they aren't used while authentication is on.
   bool auth_enabled_ = false;

@@ -56,7 +56,8 @@ struct GrpcProxy::Services {
         server(options.server, &call_metrics),
         transport(parts.thread, options.cluster, options.credentials, grpc::kProxiedField),
         client(transport, options.cluster),
-        upstream{client, parts.metrics, parts.log, options.key_prefix, options.log_messages, options.credentials},
+        upstream{
+            client, parts.metrics, parts.log, logins, options.key_prefix, options.log_messages, options.credentials},
         leasing(open_leasing(client, options)),
         forwarder(upstream, {leasing.get(), options.cluster.monotonic_reads, options.memory_bytes}),
         watches(upstream, server),
@@ -69,6 +70,7 @@ struct GrpcProxy::Services {
   grpc::GrpcServer server;
   client::NetworkTransport transport;
   client::AsyncClient client;
+  Logins logins;
   const Upstream upstream;
   const std::unique_ptr<client::Leasing> leasing;
   Forwarder forwarder;

@@ -1,7 +1,7 @@
 // RangeCache keeps recent Range responses for serializable reads, and evicts the least recently used (PRX-05).
 //
 // A response is only returned for the auth token that it was read with. It expires after a few seconds, because the
-// proxy doesn't see writes and changes of permissions that reach the cluster another way. Not thread-safe.
+// proxy doesn't see writes that reach the cluster another way. Not thread-safe.
 #pragma once
 
 #include <chrono>

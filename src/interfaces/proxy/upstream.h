@@ -12,6 +12,7 @@
 #include "client/async_client.h"
 #include "env/metrics.h"
 #include "grpc/grpc_call.h"
+#include "proxy/logins.h"
 #include "tls/credentials.h"
 
 namespace holdfast::proxy {
@@ -46,6 +47,7 @@ struct Upstream {
   client::AsyncClient& client;
   env::Metrics& metrics;
   Logger& log;
+  Logins& logins;
   const std::string key_prefix;                                   // --namespace
   const bool logs_messages;                                       // as JSON, without passwords and tokens
   const std::shared_ptr<tls::CredentialLoader> credentials = {};  // shared with the connections; may be null

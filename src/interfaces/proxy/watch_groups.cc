@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 
+#include "base/errors.h"
 #include "base/wire.h"
 #include "client/encoding.h"
 #include "client/key_prefix.h"
@@ -44,8 +45,14 @@ std::string selection_of(const pb::WatchCreateRequest& request) {
 
 }  // namespace
 
-WatchGroups::Subscriber::Subscriber(const ClientIdentity& caller, const pb::WatchCreateRequest& request)
-    : caller_(caller), selection_(selection_of(request)), next_(request.start_revision()) {}
+bool is_revocation(const pb::WatchResponse& response) {
+  return response.canceled() && !response.created() &&
+         is(client::cancel_status(response), EtcdError::permission_denied);
+}
+
+WatchGroups::Subscriber::Subscriber(const ClientIdentity& caller, const std::string& principal,
+                                    const pb::WatchCreateRequest& request)
+    : caller_(caller), principal_(principal), selection_(selection_of(request)), next_(request.start_revision()) {}
 
 // One watcher at the cluster, and its subscribers. It ends with the last of them.
 // Invariant: it will send all events from first_ on, and no subscriber needs an earlier one.
@@ -55,7 +62,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
       : groups_(groups),
         number_(++groups.last_number_),
         caller_(first_subscriber.caller_),
-        selection_(first_subscriber.selection_),
+        kind_(first_subscriber.selection_, first_subscriber.principal_, caller_.require_leader),
         stream_(groups.streams_.try_emplace(caller_, groups.upstream_.client, caller_.options()).first->second),
         first_(first_subscriber.next_) {}
 
@@ -64,7 +71,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
   // Creates the watcher at the cluster, and replaces an earlier one.
   void start() {
     pb::WatchCreateRequest request;
-    request.ParseFromString(selection_);
+    request.ParseFromString(std::get<0>(kind_));
     client::add_prefix(groups_.upstream_.key_prefix, request).IgnoreError();  // never fails for a watch
     request.set_start_revision(first_);
     request.set_progress_notify(true);
@@ -167,8 +174,8 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
   void on_end(const absl::Status& status) override {
     for_each([&](Subscriber& subscriber) {
       leave(subscriber);
-      const bool affected =
-          last_.compact_revision() != 0 ? subscriber.next_ < last_.compact_revision() : subscriber.caller_ == caller_;
+      const bool affected = last_.compact_revision() != 0 ? subscriber.next_ < last_.compact_revision()
+                                                          : is_revocation(last_) || subscriber.caller_ == caller_;
       if (affected) return subscriber.on_end(status, last_);
       groups_.add(subscriber);
     });
@@ -179,13 +186,12 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
     withdraw();
     if (subscribers_.empty()) return;
     auto& joinable = groups_.joinable_;
-    if (auto after = joinable.upper_bound({selection_, caller_.require_leader, next}); after != joinable.begin()) {
+    if (auto after = joinable.upper_bound({kind_, next}); after != joinable.begin()) {
       Group& other = *std::prev(after)->second;
-      const bool equal = other.selection_ == selection_ && other.caller_.require_leader == caller_.require_leader;
       // Only to older groups, or else a series of new watchers with a long history could hold up the others forever.
-      if (equal && other.number_ < number_) return move_to(other);
+      if (other.kind_ == kind_ && other.number_ < number_) return move_to(other);
     }
-    Position position{selection_, caller_.require_leader, first_};
+    Position position{kind_, first_};
     if (const auto same = joinable.find(position); same != joinable.end()) same->second->move_to(*this);
     position_ = joinable.emplace(std::move(position), this).first;
   }
@@ -205,7 +211,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
   WatchGroups& groups_;
   const uint64_t number_;
   const ClientIdentity caller_;  // the first subscriber's; the group outlives it
-  const std::string selection_;
+  const Kind kind_;
   client::Watcher& stream_;
   uint64_t watch_ = 0;
   int64_t first_;

@@ -2,8 +2,9 @@
 // watcher (PRX-06; docs/decisions/0070).
 //
 // Each new watcher is first created upstream with its own token, so that the cluster checks its permissions and sends
-// its past events. It joins a matching group once it has caught up with that group. When the group's upstream watcher
-// is recreated after a disconnect, the other subscribers start over with their own tokens.
+// its past events. It joins a matching group of the same user once it has caught up with that group, so the cluster
+// cancels a group when its subscribers lose their permission. When the group's upstream watcher is recreated after a
+// disconnect, the other subscribers start over with their own tokens.
 //
 // EventBatch encodes a response with events once for all watchers of a group.
 #pragma once
@@ -38,6 +39,9 @@ class EventBatch {
   std::map<std::pair<int, size_t>, std::vector<SharedBytes>> encoded_;  // by first event and limit
 };
 
+// True if the cluster has cancelled a running watcher, because its user has lost the permission.
+bool is_revocation(const pb::WatchResponse& response);
+
 class WatchGroups {
   class Group;
 
@@ -45,8 +49,9 @@ class WatchGroups {
   // A client's watcher. Its methods may remove and destroy any subscribers, including itself.
   class Subscriber {
    public:
-    // `caller` must outlive the subscriber. The keys in `request` are those of the client, without the namespace.
-    Subscriber(const ClientIdentity& caller, const pb::WatchCreateRequest& request);
+    // `caller` and its `principal` (Logins::principal_of()) must outlive the subscriber. The keys in `request` are those
+    // of the client, without the namespace.
+    Subscriber(const ClientIdentity& caller, const std::string& principal, const pb::WatchCreateRequest& request);
     virtual ~Subscriber() = default;
 
     // The first revision that the subscriber hasn't seen; 0 until it is known.
@@ -67,6 +72,7 @@ class WatchGroups {
    private:
     friend class WatchGroups;
     const ClientIdentity& caller_;
+    const std::string& principal_;
     const std::string selection_;  // an encoded request with the fields that choose the events
     int64_t next_;
     uint64_t number_ = 0;
@@ -85,8 +91,10 @@ class WatchGroups {
   void request_progress(const Subscriber& subscriber);
 
  private:
-  // Selection, whether a leader is required, and the revision from which the group will still send all events.
-  using Position = std::tuple<std::string, bool, int64_t>;
+  // What groups must have in common to be merged: the selection, the principal, and whether a leader is required.
+  using Kind = std::tuple<std::string, std::string, bool>;
+  // With the revision from which the group will still send all events.
+  using Position = std::pair<Kind, int64_t>;
   void schedule();
   void run_scheduled();
 

@@ -52,7 +52,11 @@ class WatchProxy::Watch final : public WatchGroups::Subscriber {
 // A client's stream. It creates one watcher at a time, because clients match the responses by their order.
 class WatchProxy::Session final : public grpc::StreamSession {
  public:
-  Session(WatchProxy& proxy, grpc::StreamCallRef call) : proxy_(proxy), call_(std::move(call)), caller_(*call_) {}
+  Session(WatchProxy& proxy, grpc::StreamCallRef call)
+      : proxy_(proxy),
+        call_(std::move(call)),
+        caller_(*call_),
+        principal_(proxy.upstream_.logins.principal_of(caller_.token)) {}
   ~Session() override { on_cancel({}); }
 
   void on_message(std::string_view message) override {
@@ -150,6 +154,7 @@ class WatchProxy::Session final : public grpc::StreamSession {
   WatchProxy& proxy_;
   const grpc::StreamCallRef call_;
   const ClientIdentity caller_;
+  const std::string principal_;
   pb::ResponseHeader header_;  // of the latest creation; for responses that the proxy makes itself
   int64_t next_id_ = 0;
   size_t watcher_bytes_ = 0;  // an estimate
@@ -161,7 +166,7 @@ class WatchProxy::Session final : public grpc::StreamSession {
 };
 
 WatchProxy::Watch::Watch(Session& session, int64_t id, const pb::WatchCreateRequest& request)
-    : Subscriber(session.caller_, request),
+    : Subscriber(session.caller_, session.principal_, request),
       session_(session),
       id_(id),
       bytes_(watcher_bytes(request)),
@@ -211,7 +216,7 @@ void WatchProxy::Watch::on_end(const absl::Status& status, const pb::WatchRespon
   if (!created_ && !last.canceled()) return session.fail(status);
   // The watcher couldn't be created again, for example because its token has expired. After UNAVAILABLE, clients log in
   // and continue, as they do when their own connection breaks.
-  if (created_ && last.compact_revision() == 0)
+  if (created_ && last.compact_revision() == 0 && !is_revocation(last))
     return session.fail(make_status(absl::StatusCode::kUnavailable, message(status)));
   pb::WatchResponse response = last;
   response.set_watch_id(created_ ? id_ : -1);
