@@ -112,6 +112,24 @@ class TlsFiles(unittest.TestCase):
             put(self.server, "k")
             self.assertEqual([gets_event(stream) for stream in streams], expected)
 
+    def test_an_idle_connection_closes_when_its_certificate_expires(self):
+        self.start()
+        pairs = [self.authority.issue(name) for name in ("brief", "lasting")]
+        self.authority.forget()
+        self.authority.ca("-in", "brief.csr", "-enddate", time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + 6)),
+                          "-notext", "-outdir", ".", "-out", "brief.pem")
+        streams = []
+        for pair in pairs:
+            context = ssl.create_default_context(cafile=self.ca)
+            context.load_cert_chain(*pair)
+            streams.append(self.enterContext(urllib.request.urlopen(self.url + "/v3/watch", b'{"create_request":{"key":"aw=="}}', 60, context=context)))
+            self.assertIn(b"created", streams[-1].readline())
+        with self.assertRaises((ConnectionError, ssl.SSLError, http.client.IncompleteRead)):
+            streams[0].read()
+        self.assertFalse(self.connects(pairs[0]))
+        put(self.server, "k")
+        self.assertIn(b"events", streams[1].readline())
+
     def test_a_certificate_that_clients_refuse_does_not_replace_a_good_one(self):
         issue = functools.partial(self.authority.issue, "server")
         issue(usage="clientAuth")

@@ -291,7 +291,29 @@ void Connection::identify_peer() {
   auto peer = std::make_shared<tls::PeerInfo>(*peer_);
   tls_->describe_peer(*peer);
   peer_ = std::move(peer);
+  if (const auto expiry = tls_->expiry()) watch_expiry(*expiry);
   check_address();
+}
+
+// Closes the connection when the peer's certificate expires, even if it is idle. A server stops gracefully just before,
+// so that a client with a renewed certificate loses no request.
+void Connection::watch_expiry(int64_t unix_seconds) {
+  using std::chrono::seconds;
+  static constexpr env::Duration kGracePeriod = seconds(1);
+  constexpr seconds kWaitMax = std::chrono::minutes(10);  // the wall clock may be set meanwhile
+  const env::Duration now(thread_.clock().unix_nanoseconds());
+  const env::Duration left = std::min(seconds(unix_seconds), std::chrono::floor<seconds>(now) + kWaitMax) - now;
+  const env::Duration wait = left > kGracePeriod ? left - kGracePeriod : std::max(left, env::Duration::zero());
+  expiry_timer_ = thread_.post_after(wait, [weak = weak_from_this(), unix_seconds] {
+    const auto self = weak.lock();
+    if (!self) return;
+    self->expiry_timer_ = 0;
+    const env::Duration later(self->thread_.clock().unix_nanoseconds());
+    if (std::chrono::floor<seconds>(later) >= seconds(unix_seconds)) return self->close_now();
+    if (std::chrono::floor<seconds>(later + kGracePeriod) >= seconds(unix_seconds) && !self->tls_->is_client())
+      self->drain();
+    self->watch_expiry(unix_seconds);
+  });
 }
 
 // Formats an error like Go's net.OpError.
@@ -511,6 +533,7 @@ void Connection::close_now() {
   thread_.forget_flush(*this);
   thread_.cancel(std::exchange(timer_, 0));
   thread_.cancel(std::exchange(write_timer_, 0));
+  thread_.cancel(std::exchange(expiry_timer_, 0));
   thread_.cancel(std::exchange(memory_timer_, 0));
   thread_.cancel(std::exchange(retry_timer_, 0));
   close_socket();

@@ -129,6 +129,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   IoThread& thread() { return thread_; }
   TrafficCounters& counters() { return counters_; }
   const std::shared_ptr<const tls::PeerInfo>& peer() const { return peer_; }
+  int socket() const { return socket_; }  // valid until closed()
   bool tls() const { return tls_ != nullptr; }
   // Why TLS failed; empty if it didn't.
   const std::string& tls_error() const { return tls_error_; }
@@ -151,6 +152,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   void on_writable();
   void receive(std::string_view bytes);
   void identify_peer();
+  void watch_expiry(int64_t unix_seconds);
   // Checks that the client's address matches its certificate. Input is buffered meanwhile.
   void check_address();
   std::string read_error(std::string_view why) const;
@@ -186,6 +188,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   env::Duration write_timeout_{};
   env::TimerId timer_ = 0;  // handshake, later linger
   env::TimerId write_timer_ = 0;
+  env::TimerId expiry_timer_ = 0;                // of the peer's certificate
   env::TimerId memory_timer_ = 0;                // armed while the connection holds a lot of memory
   env::TimerId retry_timer_ = 0;                 // armed while it isn't read for lack of memory
   std::string unsent_;                           // output that the socket didn't accept; at most one turn's output

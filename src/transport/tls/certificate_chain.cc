@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "tls/certificate_names.h"
+#include "tls/credentials.h"
 #include "tls/parsed_certificate.h"
 
 namespace holdfast::tls {
@@ -108,6 +109,9 @@ class ChainSearch {
  public:
   ChainSearch(X509_STORE_CTX* store, CertificateUse use) : store_(store), use_(use) {}
 
+  // Of the chain that verify() has accepted.
+  int64_t expiry() const { return expiry_; }
+
   int verify(X509* certificate, const STACK_OF(X509) * sent) {
     const ParsedCertificate leaf(certificate);
     const auto is_refused = [](const ParsedCertificate& each) {
@@ -121,7 +125,7 @@ class ChainSearch {
     if (!leaf.has_usable_key) return X509_V_ERR_EE_KEY_TOO_SMALL;
     chain_ = {&leaf};
     for (const ParsedCertificate& twin : trusted(X509_get_subject_name(certificate)))
-      if (twin.der == leaf.der) return check_chain(chain_, use_);
+      if (twin.der == leaf.der) return check();
     return extend() ? X509_V_OK : error_;
   }
 
@@ -141,8 +145,13 @@ class ChainSearch {
     return try_each(trusted(X509_get_issuer_name(chain_.back()->x509)), &ChainSearch::complete) ||
            try_each(sent_, &ChainSearch::extend);
   }
+  int check() {
+    expiry_ = INT64_MAX;
+    for (const ParsedCertificate* each : chain_) expiry_ = std::min(expiry_, validity_of(each->x509).not_after);
+    return check_chain(chain_, use_);
+  }
   bool complete() {
-    const int code = check_chain(chain_, use_);
+    const int code = check();
     if (code != kUnknownAuthority) error_ = code;
     return code == X509_V_OK;
   }
@@ -188,6 +197,7 @@ class ChainSearch {
   Pool sent_;
   std::map<X509*, Pool> trusted_;  // the certificates of each name, by the first of them
   Chain chain_;
+  int64_t expiry_ = 0;
   int issuers_ = 0;
   int error_ = kUnknownAuthority;
 };
@@ -213,10 +223,12 @@ void allow_signing(X509* certificate) {
   ASN1_OCTET_STRING_set(X509_EXTENSION_get_data(X509_get_ext(certificate, position)), kAllUsages, sizeof kAllUsages);
 }
 
-int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store, CertificateUse use) {
+int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store, CertificateUse use, int64_t& expiry) {
   // A chain that is rejected must leave no error behind if a later one is valid.
   ERR_set_mark();
-  const int code = ChainSearch(store, use).verify(leaf, sent);
+  ChainSearch search(store, use);
+  const int code = search.verify(leaf, sent);
+  if (code == X509_V_OK) expiry = search.expiry();
   ERR_pop_to_mark();
   return code;
 }

@@ -17,8 +17,8 @@ inline constexpr int kMalformedCertificate = X509_V_ERR_CERT_REJECTED;
 
 // Searches for a valid chain from `leaf`, through the certificates that the peer has `sent`, to a trusted one of
 // `store`. Returns X509_V_OK, or the X509_V_ERR_ code that comes closest to Go's error. Doesn't check the leaf's host
-// names.
-int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store, CertificateUse use);
+// names. With X509_V_OK, it sets `expiry` to the time at which the first certificate of the chain expires, in Unix seconds.
+int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store, CertificateUse use, int64_t& expiry);
 
 // Advances `received` past the DER encoding of `certificate`, which was decoded from it. Returns false if it isn't there,
 // because OpenSSL has accepted BER in the unsigned envelope. Go refuses that.

@@ -5,6 +5,7 @@
 #include <openssl/x509v3.h>
 
 #include <algorithm>
+#include <ctime>
 #include <utility>
 
 #include "base/check.h"
@@ -203,7 +204,8 @@ int TlsContext::verify(X509_STORE_CTX* chain, void*) {
   const int code =
       !are_der(sent, std::exchange(filter.certificate_message_, {}))
           ? kMalformedCertificate
-          : verify_chain(certificate, sent, chain, self.client_ ? CertificateUse::server : CertificateUse::client);
+          : verify_chain(certificate, sent, chain, self.client_ ? CertificateUse::server : CertificateUse::client,
+                         filter.expiry_.emplace(INT64_MAX));
   const bool is_out_of_time = code == X509_V_ERR_CERT_HAS_EXPIRED || code == X509_V_ERR_CERT_NOT_YET_VALID;
   const bool misnamed = self.check_name_ && !is_out_of_time && !carries_name(certificate, self.server_name_);
   if (code != X509_V_OK || misnamed) {
@@ -298,6 +300,13 @@ void TlsFilter::on_record(int sent, int, int kind, const void* type, size_t size
   if (++self.useless_records_ > kUselessRecordsMax) BIO_reset(SSL_get_rbio(ssl));  // ends SSL_read()
 }
 
+// By the clock that OpenSSL uses in the handshake.
+bool TlsFilter::has_expired() {
+  if (!expiry_ || std::time(nullptr) < *expiry_) return false;
+  error_ = fmt::format("tls: failed to verify certificate: {}", verification_error(X509_V_ERR_CERT_HAS_EXPIRED));
+  return true;
+}
+
 // Also ends an open connection whose certificate appears in a reloaded list. An unusable list refuses only new ones.
 bool TlsFilter::is_revoked() {
   const uint64_t generation = context_->loader_->generation();
@@ -326,7 +335,7 @@ TlsFilter::Outcome TlsFilter::feed(std::string_view cipher, char* buffer, size_t
     int result = SSL_do_handshake(ssl_);
     if (result != 1) return fail(result);
   }
-  if (is_revoked()) return Outcome::failed;
+  if (has_expired() || is_revoked()) return Outcome::failed;
   established_ = true;
   for (;;) {
     int size = SSL_read(ssl_, buffer, static_cast<int>(buffer_size));
@@ -342,7 +351,7 @@ TlsFilter::Outcome TlsFilter::feed(std::string_view cipher, char* buffer, size_t
 }
 
 TlsFilter::Outcome TlsFilter::encrypt(std::string_view plain, std::string& cipher) {
-  if (!plain.empty() && is_revoked()) return Outcome::failed;
+  if (!plain.empty() && (has_expired() || is_revoked())) return Outcome::failed;
   if (!plain.empty()) forget_errors();
   while (!plain.empty()) {
     int size = SSL_write(ssl_, plain.data(), static_cast<int>(plain.size()));

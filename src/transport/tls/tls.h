@@ -121,6 +121,10 @@ class TlsFilter {
   // Queues close_notify, which the next encrypt() outputs.
   void close();
   bool established() const { return established_; }
+  bool is_client() const { return context_->client_; }
+  // When the peer's certificate or one of its issuers expires, in Unix seconds; nothing unless it was verified. From then
+  // on, feed() and encrypt() fail.
+  std::optional<int64_t> expiry() const { return expiry_; }
   // Why TLS failed, with Go's text.
   const std::string& error() const { return error_; }
   // The name that the client requested with SNI.
@@ -138,11 +142,13 @@ class TlsFilter {
   Outcome fail(int result);
   static void on_record(int sent, int version, int kind, const void* type, size_t size, SSL* ssl, void* filter);
   bool flooded() const;
+  bool has_expired();
   bool is_revoked();
 
   std::shared_ptr<TlsContext> context_;  // shared with the other connections
   SSL* ssl_;
   bool established_ = false;
+  std::optional<int64_t> expiry_;
   int useless_records_ = 0;          // in a row
   uint64_t checked_generation_ = 0;  // of the loader, at the last check for revocation
   std::string certificate_message_;  // from the peer, until it is verified
