@@ -42,6 +42,7 @@ struct ProxySettings {
   std::string cluster_crl_file;
   std::string listen_address = "127.0.0.1:23790";
   std::string metrics_url;
+  std::vector<std::string> browser_hosts;
   std::string data_dir = "default.proxy";
   int64_t max_send_bytes = 1536 * 1024;
   int64_t max_receive_bytes = INT32_MAX;
@@ -87,6 +88,7 @@ std::vector<cli::Flag> proxy_flags(ProxySettings& s) {
       {"key-file", &tls.key_file, "private key `FILE` for --cert-file"},
       {"trusted-ca-file", &tls.trusted_ca_file, "CA `FILE` for verifying clients; makes client certificates mandatory"},
       {"client-crl-file", &tls.crl_file, "certificate revocation list `FILE` for verifying clients"},
+      {"host-whitelist", &s.browser_hosts, "host names under which browsers may get metrics and profiles without TLS"},
       {"auto-tls", &tls.auto_tls, "create a self-signed certificate for clients"},
       {"self-signed-cert-validity", &s.server.self_signed_cert_validity_years,
        "validity of the --auto-tls certificate in `YEARS`"},
@@ -181,6 +183,8 @@ config::ServerConfig listener_config(const ProxySettings& s) {
   require_ok(split_host_port(s.listen_address).status());
   const bool secure = config.client_tls.auto_tls || !config.client_tls.empty();
   config.listen_client_urls = {{secure ? "https" : "http", s.listen_address}};
+  config.host_whitelist = s.browser_hosts;
+  config.explicitly_set.insert("host-whitelist");
   if (!s.metrics_url.empty()) config.listen_metrics_urls = required(parse_urls(s.metrics_url));
   return config;
 }
@@ -235,6 +239,7 @@ class RunningProxy final : http::HttpHandler {
   void bind(std::vector<settings::Port> ports) {
     for (settings::Port& port : ports) {
       port.options.memory = &memory_;
+      http_options_.browsers = port.http_options.browsers;
       if (port.options.tls) loaded_tls_.attach(*port.options.tls);
       require_ok(listeners_.emplace_back(std::make_unique<net::Listener>(io_, port.options, log_))->bind());
       log_.info(port.grpc ? "listening for gRPC proxy client requests" : "gRPC proxy listening for metrics",
@@ -259,9 +264,10 @@ class RunningProxy final : http::HttpHandler {
       if (sigtimedwait(&signals, nullptr, &kNoWait) > 0) return false;
     require_ok(ready.get());
     CHECK(proxy_.has_value());
-    require_ok(listeners_.front()->start(grpc::choose_protocol({.grpc = &proxy_->grpc(), .http = this})));
+    require_ok(listeners_.front()->start(
+        grpc::choose_protocol({.grpc = &proxy_->grpc(), .http = this, .http_options = http_options_})));
     for (size_t i = 1; i < listeners_.size(); ++i)
-      require_ok(listeners_[i]->start(grpc::choose_protocol({.http = &proxy_->http()})));
+      require_ok(listeners_[i]->start(grpc::choose_protocol({.http = &proxy_->http(), .http_options = http_options_})));
     serving_ = true;
     return true;
   }
@@ -298,6 +304,7 @@ class RunningProxy final : http::HttpHandler {
   std::promise<absl::Status> ready_;
   std::optional<proxy::GrpcProxy> proxy_;
   std::vector<std::unique_ptr<net::Listener>> listeners_;
+  http::HttpOptions http_options_;
   bool serving_ = false;
 };
 

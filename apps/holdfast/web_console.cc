@@ -7,25 +7,22 @@
 #include "base/text.h"
 #include "base/url.h"
 #include "fmt/format.h"
-#include "gateway/http_endpoints.h"
 #include "http/http_replies.h"
 
 namespace holdfast::app {
 
+static bool serves_console(const config::ServerConfig& config, const net::ListenerOptions& listener) {
+  if (config.explicitly_set.contains("enable-console")) return config.enable_console;
+  return listener.unix_path.empty() && is_loopback_host(listener.address);
+}
+
 WebConsole::WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener,
                        http::HttpHandler& next)
-    : config_(config), on_loopback_(listener.unix_path.empty() && is_loopback_host(listener.address)), next_(next) {}
-
-bool WebConsole::is_enabled_for(const http::HttpRequest& request) const {
-  if (config_.explicitly_set.contains("enable-console")) return config_.enable_console;
-  // Another host name means a reverse proxy, or DNS rebinding.
-  return on_loopback_ && is_loopback_host(gateway::host_name(request.field("host").value_or("")));
-}
+    : config_(config), is_enabled_(serves_console(config, listener)), next_(next) {}
 
 void WebConsole::handle(http::HttpExchangeRef exchange) {
   const std::string_view path = exchange->request().path();
-  if (api::find_route(api::kClientPort, path) != api::RouteRef("/console/").get() ||
-      !is_enabled_for(exchange->request()))
+  if (api::find_route(api::kClientPort, path) != api::RouteRef("/console/").get() || !is_enabled_)
     return next_.handle(std::move(exchange));
   const http::HttpReply reply(std::move(exchange), {});
   if (!config_.enable_grpc_gateway) return reply.error(404, "The console needs --enable-grpc-gateway.");
@@ -36,11 +33,10 @@ void WebConsole::handle(http::HttpExchangeRef exchange) {
 
 void log_console_address(const config::ServerConfig& config, const std::vector<settings::Port>& ports, Logger& log) {
   for (const settings::Port& port : ports) {
-    const bool is_enabled = config.explicitly_set.contains("enable-console") ? config.enable_console
-                                                                             : is_loopback_host(port.options.address);
     const bool needs_certificate =
         !port.insecure && (config.client_tls.client_cert_auth || !config.client_tls.trusted_ca_file.empty());
-    if (is_enabled && config.enable_grpc_gateway && port.http && port.options.unix_path.empty() && !needs_certificate)
+    if (serves_console(config, port.options) && config.enable_grpc_gateway && port.http &&
+        port.options.unix_path.empty() && !needs_certificate)
       return log.info(
           "serving the web console; on other machines, run `holdfastctl console`",
           {{"url", fmt::format("{}://{}{}", port.insecure ? "http" : "https", port.address, kConsolePath)}});

@@ -25,7 +25,7 @@ void log_console_address(const config::ServerConfig& config, const std::vector<s
 class WebConsole : public http::HttpHandler {
  public:
   // `next` handles all requests that aren't for the console. Unless --enable-console is given, the console is served
-  // only if `listener` and the request's Host header are both loopback addresses. `config` and `next` must outlive this
+  // only if `listener` has a loopback address. `config` and `next` must outlive this
   // object.
   WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener, http::HttpHandler& next);
 
@@ -35,10 +35,8 @@ class WebConsole : public http::HttpHandler {
   }
 
  private:
-  bool is_enabled_for(const http::HttpRequest& request) const;
-
   const config::ServerConfig& config_;
-  const bool on_loopback_;
+  const bool is_enabled_;
   http::HttpHandler& next_;
 };
 

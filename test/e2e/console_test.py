@@ -13,6 +13,7 @@ from browser_case import BrowserCase, Keys
 from monitor_case import MonitorCase, connect, ctl, enable_auth, encoded, post, put
 
 FILES = pathlib.Path(__file__).resolve().parents[2] / "apps/console/page"
+BROWSER = {"User-Agent": "Mozilla/5.0"}
 MARKUP = "<img src=x onerror=alert(1)>"
 
 
@@ -36,12 +37,12 @@ class Serving(MonitorCase):
         self.assertEqual(get(member, "/console").headers["Location"], "/console/")
         self.assertEqual(get(member, "/console/../main.cc").status, 404)
 
-    def test_default_needs_a_local_host(self):
+    def test_browsers_need_a_known_host(self):
         member = self.single()
         for host in "localhost", "localhost:1", "127.0.0.1:2379", "[::1]:2379":
-            self.assertEqual(get(member, Host=host).status, 200, host)
-        for host in "example.com", "127.0.0.1.example.com", "localhost.example.com:2379", "10.0.0.1":
-            self.assertEqual(get(member, Host=host).status, 404, host)
+            self.assertEqual(get(member, Host=host, **BROWSER).status, 200, host)
+        for host in "example.com", "127.0.0.1.example.com", "localhost.example.com:2379":
+            self.assertEqual(get(member, Host=host, **BROWSER).status, 403, host)
 
     def test_default_needs_a_loopback_listener(self):
         member, = self.new_cluster(1).members
@@ -54,7 +55,7 @@ class Serving(MonitorCase):
             self.assertIn(b" 404 ", other.recv(100))
 
     def test_flags(self):
-        self.assertEqual(get(self.single("--enable-console"), Host="example.com").status, 200)
+        self.assertEqual(get(self.single("--enable-console", "--host-whitelist=example.com"), Host="example.com", **BROWSER).status, 200)
         self.assertEqual(get(self.single("--enable-console=false")).status, 404)
         self.assertIn(b"needs --enable-grpc-gateway", get(self.single("--enable-grpc-gateway=false")).body)
 

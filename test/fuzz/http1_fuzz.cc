@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "gateway/gateway_metadata.h"
+#include "http/browser_policy.h"
 #include "http/http_replies.h"
 #include "http/http_request_parser.h"
 
@@ -18,6 +19,7 @@ void interpret(const holdfast::http::HttpRequest& request) {
   http::query_set(http::parse_query(request.query()), "a");
   http::decode_path(request.path());
   http::clean_target(request);
+  http::BrowserPolicy().refusal(request, false);
   const std::string path = http::clean_path(request.path());
   CHECK(http::clean_path(path) == path && path.find("/../") == std::string::npos);
   gateway::status_json(gateway::gateway_metadata(request, "10.0.0.1:2", gateway::websocket_token(request)).status(),

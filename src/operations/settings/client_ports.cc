@@ -5,6 +5,7 @@
 
 #include "base/errors.h"
 #include "base/permanent_error.h"
+#include "base/text.h"
 #include "config/validate.h"
 #include "fmt/format.h"
 #include "os/posix_file_system.h"
@@ -89,6 +90,23 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
   return made;
 }
 
+http::BrowserPolicy browser_policy(const config::ServerConfig& config) {
+  http::BrowserPolicy policy;
+  if (config.explicitly_set.contains("cors")) {
+    for (const std::string& origin : config.cors) {
+      const std::string text = ascii_lower(origin);
+      policy.origins.insert(text);
+      if (text.ends_with(text.starts_with("https:") ? ":443" : ":80"))
+        policy.origins.insert(text.substr(0, text.rfind(':')));
+    }
+  }
+  if (config.explicitly_set.contains("host-whitelist"))
+    for (const std::string& host : config.host_whitelist)
+      if (!host.empty()) policy.trusted_hosts.insert(ascii_lower(host));
+  for (const Url& url : config.advertise_client_urls) policy.own_hosts.insert(ascii_lower(url.hostname()));
+  return policy;
+}
+
 namespace {
 
 // TLS-09.
@@ -138,6 +156,7 @@ absl::Status add(const config::ServerConfig& config, const config::TlsFiles& tls
     auto opened = port_of(config, url);
     if (!opened.ok()) return opened.status();
     opened->http_options.max_body_bytes = std::max(opened->http_options.max_body_bytes, json_bytes_max(config));
+    opened->http_options.browsers = std::make_shared<http::BrowserPolicy>(browser_policy(config));
     port = &ports.emplace_back(*std::move(opened));
   }
   add_url(config, tls, url, *port);

@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "config/config.h"
 #include "env/file_system.h"
+#include "http/browser_policy.h"
 #include "http/http.h"
 #include "net/listener.h"
 #include "tls/certificate_issuer.h"
@@ -33,6 +34,9 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
                                                    tls::SelfSignedUse use, const std::string& directory,
                                                    const std::vector<Url>& listen_urls, int64_t unix_seconds,
                                                    uint64_t years);
+
+// Returns the browsers that the client and metrics ports admit. The defaults of --cors and --host-whitelist add none.
+http::BrowserPolicy browser_policy(const config::ServerConfig& config);
 
 struct Port {
   std::string address;  // as in the URL

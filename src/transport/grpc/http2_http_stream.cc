@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 #include "grpc/http2_fields.h"
 #include "grpc/http2_session.h"
+#include "http/browser_policy.h"
 
 namespace holdfast::grpc {
 namespace {
@@ -36,7 +37,7 @@ void Http2HttpStream::on_head(std::string_view method, std::string_view target, 
 
 void Http2HttpStream::begin_body() {
   if (std::exchange(body_begun_, true)) return;
-  sink_ = session_.http()->receive(request_);
+  sink_ = http::receive_if_admitted(*session_.http(), session_.http_options(), request_);
   if (sink_) request_ = http::HttpExchangeRef();
 }
 
@@ -68,7 +69,7 @@ void Http2HttpStream::start_request() {
   if (!request_) return;
   running_ = true;
   session_.delayed().request_started();
-  session_.http()->handle(std::move(request_));
+  http::handle_if_admitted(*session_.http(), session_.http_options(), std::move(request_));
 }
 
 void Http2HttpStream::responded() {

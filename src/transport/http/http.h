@@ -152,6 +152,8 @@ class HttpHandler {
   virtual std::unique_ptr<HttpBodySink> receive(const HttpExchangeRef& exchange) { return nullptr; }
 };
 
+struct BrowserPolicy;
+
 struct HttpOptions {
   size_t max_header_bytes = 1024 * 1024 + 4096;  // otherwise 431; Go's limit
   size_t max_body_bytes = 4 * 1024 * 1024;  // otherwise 413; a 2 MiB message as JSON with base64 takes less than 3 MiB
@@ -164,6 +166,7 @@ struct HttpOptions {
   // Limit for pipelined requests that are buffered while another one is being served. Reading stops there.
   size_t max_pipelined_bytes = 64 * 1024;
   bool keep_alive = true;  // false: an HTTP/1.1 connection is closed after its first response
+  std::shared_ptr<const BrowserPolicy> browsers = {};  // shared by the ports; null: the default policy
 };
 
 // Low-water mark of a response's queued bytes: HttpExchange::on_drained() runs when they fall to it.

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "fmt/format.h"
 #include "http/beast_http.h"
+#include "http/browser_policy.h"
 
 namespace holdfast::http {
 namespace {
@@ -146,7 +147,7 @@ void Http1Session::head_done() {
   phase_ = Phase::body;
   request_ = open_exchange(std::move(request), connection_.peer(), connection_.thread());
   if (has_body) {
-    sink_ = handler_.receive(request_);
+    sink_ = receive_if_admitted(handler_, options_, request_);
     if (sink_) request_ = HttpExchangeRef();
   }
   if (!sink_ && parser_.bytes_left().value_or(0) > options_.max_body_bytes) return refuse(kBodyTooLarge);
@@ -164,7 +165,7 @@ void Http1Session::request_done() {
     sink_->on_end();
     if (responded) response_complete();
   } else if (request_) {
-    handler_.handle(std::move(request_));
+    handle_if_admitted(handler_, options_, std::move(request_));
   }
 }
 

@@ -183,12 +183,12 @@ TEST_F(HttpTest, CorsForAll) {  // HTTP-12
 }
 
 TEST(HttpAccess, CorsForSome) {  // HTTP-12
-  rpc::RpcWorld rpc({.http = {.cors_origins = {"http://good"}}});
+  rpc::RpcWorld rpc({.http = {.cors_origins = {"https://good"}}});
+  EXPECT_EQ(rpc.http_request("GET", "/version", "Host: good\r\nOrigin: https://good\r\n")
+                .field("Access-Control-Allow-Origin"),
+            "https://good");
   EXPECT_EQ(
-      rpc.http_request("GET", "/version", "Host: h\r\nOrigin: http://good\r\n").field("Access-Control-Allow-Origin"),
-      "http://good");
-  EXPECT_EQ(
-      rpc.http_request("GET", "/version", "Host: h\r\nOrigin: http://bad\r\n").field("Access-Control-Allow-Methods"),
+      rpc.http_request("GET", "/version", "Host: h\r\nOrigin: https://h\r\n").field("Access-Control-Allow-Methods"),
       "");
 }
 
