@@ -60,7 +60,8 @@ absl::Status PeerServer::bind() {
 void PeerServer::serve_while_waiting(startup::AutoFinder* finder, startup::DataRepair* repair) {
   if (waiting_endpoints_) return waiting_endpoints_->use(finder, repair);
   waiting_endpoints_.emplace(settings::peer_http_settings(config_), member_config_.auditor).use(finder, repair);
-  for (const auto& listener : listeners_) listener->start_early(waiting_endpoints_->choose_protocol());
+  for (const auto& listener : listeners_)
+    listener->start_early(local_access_.guard(waiting_endpoints_->choose_protocol()));
 }
 
 absl::Status PeerServer::serve(member::Member& member) {
@@ -84,8 +85,8 @@ absl::Status PeerServer::serve(member::Member& member) {
                   .operations = member.operations(),
                   .reader = member.proposer(),
                   .max_cluster_version = member_config_.max_cluster_version});
-  const auto choose =
-      grpc::choose_protocol({.http = &endpoints_, .http_options = settings::peer_http_settings(config_)});
+  const auto choose = local_access_.guard(
+      grpc::choose_protocol({.http = &endpoints_, .http_options = settings::peer_http_settings(config_)}));
   for (size_t i = 0; i < listeners_.size(); ++i) {
     RETURN_IF_ERROR(listeners_[i]->start(choose));
     parts_.log.info(

@@ -19,6 +19,7 @@
 #include "peer/raft_transport.h"
 #include "peer/remote_calls.h"
 #include "settings/loaded_tls.h"
+#include "settings/local_access.h"
 #include "settings/member_settings.h"
 
 namespace holdfast::app {
@@ -77,6 +78,7 @@ class PeerServer {
   peer::LeaseForwarder lease_forwarder_;
   std::optional<peer::WaitingEndpoints> waiting_endpoints_;
   std::vector<net::ListenerOptions> ports_;
+  settings::LocalAccess local_access_{config_.local_access_group, nullptr, nullptr};
   std::vector<std::unique_ptr<net::Listener>> listeners_;
 };
 

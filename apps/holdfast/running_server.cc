@@ -42,6 +42,7 @@
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
 #include "settings/client_ports.h"
+#include "settings/local_access.h"
 #include "settings/member_backup.h"
 #include "settings/member_settings.h"
 #include "settings/resource_limits.h"
@@ -202,6 +203,7 @@ struct RunningServer::Parts {
   std::unique_ptr<gateway::HttpEndpoints> http;
   std::unique_ptr<gateway::HttpEndpoints> metrics_http;
   std::deque<WebConsole> consoles;  // one per client port with HTTP
+  std::unique_ptr<settings::LocalAccess> local_access;
   std::vector<std::unique_ptr<net::Listener>> listeners;
   std::vector<std::unique_ptr<net::Listener>> metrics_listeners;
 
@@ -531,8 +533,10 @@ absl::Status RunningServer::open_metrics_ports() {
                                     .debug_vars = {},
                                     .gateway = nullptr},
       std::move(options));
-  for (const auto& listener : w.metrics_listeners)
-    RETURN_IF_ERROR(listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})));
+  const grpc::Protocols protocols{
+      .http = w.metrics_http.get(),
+      .http_options = {.browsers = std::make_shared<http::BrowserPolicy>(settings::browser_policy(config_))}};
+  for (const auto& listener : w.metrics_listeners) RETURN_IF_ERROR(listener->start(grpc::choose_protocol(protocols)));
   return absl::OkStatus();
 }
 
@@ -602,7 +606,7 @@ void RunningServer::open_services() {
         w.profiles->handle(path, reply);
     };
   http.host_whitelist = {config_.host_whitelist.begin(), config_.host_whitelist.end()};
-  http.cors_origins = {config_.cors.begin(), config_.cors.end()};
+  http.cors_origins = settings::browser_policy(config_).origins;
   http.health.request_timeout = w.settings.request_timeout();
   http.health.is_index_full = [&w] { return w.member->prefix_quotas().index_room().is_full(); };
   if (config_.client_tls.client_cert_auth)
@@ -746,13 +750,15 @@ void RunningServer::on_ready() {
     if (const absl::Status status = open_metrics_ports(); !status.ok()) process_.die(message(status));
   w.is_ready = true;
   w.services->start();
+  w.local_access = std::make_unique<settings::LocalAccess>(config_.local_access_group, w.grpc.get(), w.http.get());
   for (size_t i = 0; i < w.client_ports.size(); ++i) {
     const settings::Port& port = w.client_ports[i];
     const grpc::Protocols protocols{
         .grpc = port.grpc ? w.grpc.get() : nullptr,
         .http = port.http ? &w.consoles.emplace_back(config_, port.options, *w.http) : nullptr,
         .http_options = port.http_options};
-    if (absl::Status s = w.listeners[i]->start(grpc::choose_protocol(protocols)); !s.ok()) process_.die(message(s));
+    if (absl::Status s = w.listeners[i]->start(w.local_access->guard(grpc::choose_protocol(protocols))); !s.ok())
+      process_.die(message(s));
   }
   for (const settings::Port& port : w.client_ports) {
     const std::string_view traffic = port.grpc ? port.http ? "grpc+http" : "grpc" : "http";
@@ -830,6 +836,7 @@ void RunningServer::stop() {
   w.io.stop();
   for (os::ThreadExecutor* executor : {&w.timers, &w.bulk, &w.raft, &w.wal, &w.backend, &w.apply}) executor->stop();
   if (w.audit_writer) w.audit_writer->stop();
+  w.local_access.reset();
   w.http.reset();
   w.metrics_http.reset();
   w.gateway.reset();

@@ -48,7 +48,25 @@ install -D -m 644 -t %{buildroot}/usr/share/zsh/site-functions usr/share/zsh/ven
 cp -r --parents etc usr/bin usr/lib/sysusers.d usr/share/man usr/share/bash-completion usr/share/fish %{buildroot}
 for suffix in '' ctl utl; do ln -s holdfast$suffix %{buildroot}/usr/bin/etcd$suffix; done
 
+%pre -p <lua>
+-- rpm replaces an unedited holdfast.yml with one that restricts local access, which would lock out the member's clients.
+-- The scripts of a transaction share their global variables.
+local file = io.open("/etc/holdfast/holdfast.yml")
+holdfast_admits_all_accounts = file and not ("\n" .. file:read("*a")):find("\nlocal-access-group:", 1, true)
+if file then file:close() end
+
 %post -p <lua>
+local file = holdfast_admits_all_accounts and io.open("/etc/holdfast/holdfast.yml", "r+")
+if file then
+  local text = file:read("*a")
+  local at = text:find("\nlocal-access-group:", 1, true)
+  if at then
+    file:seek("set", at)
+    file:write("#", text:sub(at + 1))
+    print("All local accounts can still use holdfast.service. To restrict that, uncomment local-access-group in /etc/holdfast/holdfast.yml.")
+  end
+  file:close()
+end
 if posix.access("/usr/bin/systemd-sysusers", "x") then
   os.execute("/usr/bin/systemd-sysusers holdfast.conf")
 elseif posix.access("/usr/sbin/useradd", "x") and not posix.getpasswd("holdfast") then

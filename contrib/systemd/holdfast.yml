@@ -11,6 +11,10 @@ data-dir: /var/lib/holdfast/default
 listen-client-urls: http://localhost:2379
 advertise-client-urls: http://localhost:2379
 
+# Of this machine's accounts, only root and this group may connect to localhost: usermod -aG holdfast USER
+# Remove the line to admit all accounts, for example once authentication is enabled.
+local-access-group: holdfast
+
 # Users and roles don't apply at the peer port, so a single member has none. For a cluster, use holdfast@.service.
 listen-peer-urls: none
 

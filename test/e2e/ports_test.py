@@ -1,9 +1,11 @@
 """Tests a member's ports: the endpoints of the peer port, and ports that another process uses. In that case, the
 member reports the error, exits, and leaves nothing behind that the next start would take for an existing member. An
 etcd 3.7, if available, must do the same. F-011 F-012"""
+import contextlib
 import http.client
 import json
 import os
+import signal
 import socket
 import subprocess
 import tempfile
@@ -12,6 +14,7 @@ import unittest
 
 import harness
 from cluster_harness import harness_wait
+from proxy_harness import Proxy
 
 
 class WhileStarting(unittest.TestCase):
@@ -112,6 +115,71 @@ class Taken(unittest.TestCase):
                 server.start()
         server.start()
         harness_wait(lambda: '"member-initialized":false' in server.log(), 20, server.log)
+
+
+class Strangers(unittest.TestCase):
+    """Web pages, and local accounts outside --local-access-group."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.metrics_port, = harness.free_ports(1)
+        cls.path = cls.enterClassContext(tempfile.TemporaryDirectory()) + "/socket"
+        cls.server = harness.Server(harness.HOLDFAST, "--local-access-group=daemon", f"--listen-metrics-urls=http://127.0.0.1:{cls.metrics_port}")
+        cls.addClassCleanup(cls.server.close)
+        cls.server.listen_urls = f"{cls.server.url},unix://{cls.path}"
+        cls.server.start()
+
+    def status(self, port, method, path, **headers):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+            connection.request(method, path, "{}" if method == "POST" else None, headers)
+            return connection.getresponse().status
+
+    def test_pages_of_other_origins_are_refused_on_all_ports(self):  # HTTP-11 HTTP-12
+        proxy = Proxy(self.server.url)
+        self.addCleanup(proxy.output.close)
+        self.addCleanup(proxy.stop)
+        proxy.wait_for("started gRPC proxy")
+        client = self.server.client_port
+        websocket = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "a" * 22 + "=="}
+        for port, method, path, headers in ((client, "POST", "/v3/maintenance/status", {}), (client, "POST", "/v3/watch", {}),
+                                            (client, "GET", "/v3/watch", websocket), (client, "OPTIONS", "/v3/kv/put", {}),
+                                            (client, "GET", "/console/", {}), (self.metrics_port, "GET", "/metrics", {}),
+                                            (self.server.peer_port, "GET", "/members", {}), (proxy.client_port, "GET", "/proxy/metrics", {})):
+            with self.subTest(path):
+                self.assertEqual(self.status(port, method, path, Origin="https://news.example", **headers), 403)
+                self.assertEqual(self.status(port, method, path, Origin=f"http://news.example:{port}", Host=f"news.example:{port}", **headers), 403)
+                if (method, path) != ("POST", "/v3/watch"):  # which sends its headers with the first response
+                    self.assertIn(self.status(port, method, path, Origin=f"http://127.0.0.1:{port}", **headers), (101, 200))
+
+    def test_local_accounts_need_the_group(self):
+        harness.require(os.geteuid() == 0, "needs root")
+        os.chmod(os.path.dirname(self.path), 0o755)
+        os.chmod(self.path, 0o666)
+        ctl = self.enterContext(open(harness.CTL, "rb")).fileno()  # other accounts may be unable to reach its directory
+
+        def output(user, *command):
+            return subprocess.run(command, user=user, pass_fds=[ctl], cwd="/", stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+        for command, success in (((f"/proc/self/fd/{ctl}", f"--endpoints={self.server.url}", "put", "k", "v"), "OK"),
+                                 ((f"/proc/self/fd/{ctl}", f"--endpoints=unix://{self.path}", "put", "k", "v"), "OK"),
+                                 (("curl", "-sS", "-d{}", self.server.url + "/v3/maintenance/status"), "dbSize"),
+                                 (("curl", "-sS", f"http://[::ffff:127.0.0.1]:{self.server.peer_port}/members"), "peerURLs")):
+            for user in "root", "daemon":
+                self.assertIn(success, output(user, *command), user)
+            self.assertIn("usermod -aG daemon", output("nobody", *command))
+        self.assertIn('"health":"true"', output("nobody", "curl", "-sS", self.server.url + "/health"))
+
+    def test_a_closed_socket_is_not_taken_for_roots(self):
+        harness.require(os.geteuid() == 0, "needs root")
+        body = '{"key":"Y2xvc2Vk"}'
+        request = f"POST /v3/kv/put HTTP/1.1\r\nHost: h\r\nContent-Length: {len(body)}\r\n\r\n{body}"
+        self.server.process.send_signal(signal.SIGSTOP)
+        try:
+            subprocess.run(["bash", "-c", f"cat >/dev/tcp/127.0.0.1/{self.server.client_port}"], input=request, text=True, user="nobody", check=True)
+        finally:
+            self.server.process.send_signal(signal.SIGCONT)
+        ctl = [harness.CTL, f"--endpoints={self.server.url}"]
+        subprocess.run([*ctl, "put", "later", "v"], check=True)
+        self.assertEqual(subprocess.check_output([*ctl, "get", "closed"]), b"")
 
 
 class PeerPort(unittest.TestCase):
