@@ -93,7 +93,7 @@ class Values(unittest.TestCase):
             render(accepted)
 
     def test_harmless_defaults_change_nothing(self):
-        fixed = "auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i"
+        fixed = "auth.client.secureTransport=false,auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i"
         self.assertEqual(render(fixed), render(
             f"{fixed},disasterRecovery.enabled=false,disasterRecovery.pvc.size=2Gi,containerPorts.peer=2380,configuration=,"
             "auth.rbac.existingSecretPasswordKey=,auth.rbac.allowNoneAuthentication=false,autoCompactionMode=,pdb.maxUnavailable="))
@@ -138,7 +138,7 @@ class Values(unittest.TestCase):
     def test_secrets_are_readable_without_an_fs_group(self):
         for value, mode in {"enabled=true": 0o440, "enabled=false": 0o444, "fsGroup=null": 0o444}.items():
             _, pod = render(f"podSecurityContext.{value},backup.caSecret=ca,auth.peer.issuerRef.name=i")
-            self.assertEqual([volume["secret"]["defaultMode"] for volume in pod["volumes"] if "secret" in volume], [mode] * 3)
+            self.assertEqual([volume["secret"]["defaultMode"] for volume in pod["volumes"] if "secret" in volume], [mode] * 4)
 
     def test_extra_variables_override_the_charts(self):
         for name in "ETCD_DATA_DIR", "ETCD_LOG_LEVEL":

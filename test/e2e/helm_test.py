@@ -65,9 +65,21 @@ class Templates(unittest.TestCase):
         self.assertIn("backup.url is missing", self.render("backup.restore=latest").stderr)
 
     def test_incomplete_tls_is_refused(self):
-        for values in (["auth.client.secureTransport=true"], ["auth.peer.existingSecret=s"],
+        for values in (["auth.client.enableAuthentication=true"], ["auth.client.existingSecret=s"], ["auth.peer.existingSecret=s"],
                        ["auth.peer.secureTransport=true", "auth.peer.useAutoTLS=true", "auth.peer.enableAuthentication=true"]):
             self.assertNotEqual(self.render(*values).returncode, 0, values)
+
+    def test_only_new_releases_with_passwords_get_client_tls(self):
+        for values, scheme in (((), "https"), (("auth.rbac.rootPassword=s3cret",), "https"), (("auth.rbac.create=false",), "http"),
+                               (("auth.client.secureTransport=false",), "http"), (("auth.rbac.create=false,auth.client.secureTransport=true",), "https")):
+            text = self.render(*values).stdout
+            self.assertIn(f'ETCD_LISTEN_CLIENT_URLS, value: "{scheme}://', text, values)
+            self.assertNotIn("s3cret", text)
+        self.assertIn('ETCD_LISTEN_CLIENT_URLS, value: "http://', subprocess.check_output([HELM, "template", "db", CHART, "--is-upgrade"], text=True))
+
+    def test_revision_mode_needs_a_number(self):
+        self.assertIn("autoCompactionRetention=10000", self.render("autoCompactionMode=revision").stderr)
+        self.assertIn('RETENTION, value: "500"', self.render("autoCompactionMode=revision,autoCompactionRetention=500").stdout)
 
     def test_unknown_and_unsafe_values_are_refused(self):
         for value in ("disasterRecovery=1", "persistence.claim=old", "backup.uri=s3://b/p", "auth.peer.secureTranport=true",
@@ -89,7 +101,8 @@ class Templates(unittest.TestCase):
             self.assertEqual(self.render(value, "auth.peer.allowInsecure=true").returncode, 0, value)
 
     def test_own_secrets_make_the_output_reproducible(self):
-        first, second = (self.render("auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i").stdout for _ in range(2))
+        first, second = (self.render("auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i",
+                                     "auth.client.secureTransport=true,auth.client.existingSecret=c").stdout for _ in range(2))
         self.assertIn("kind: StatefulSet", first)
         self.assertEqual(first, second)
 
@@ -99,7 +112,7 @@ class Templates(unittest.TestCase):
             pathlib.Path(parent, "Chart.yaml").write_text(
                 "{apiVersion: v2, name: app, version: 1.0.0, dependencies: [{name: holdfast, version: '*', condition: holdfast.enabled}]}")
             values = "global.region=x,holdfast.enabled=true"
-            self.assertIn("kind: NetworkPolicy", self.render(values, chart=parent).stdout)
+            self.assertIn('ETCD_LISTEN_CLIENT_URLS, value: "http://', self.render(values, chart=parent).stdout)
             self.assertIn("schema", self.render(values, "holdfast.replicas=1", chart=parent).stderr)
 
 
@@ -197,11 +210,36 @@ class WithoutNode(ChartCase):
     def test_a_sync_keeps_the_generated_password(self):
         for install in lambda: self.helm("install", "holdfast", CHART, "--set=replicaCount=0"), lambda: self.sync(values=["replicaCount=0"]):
             self.api.call("DELETE", "secrets/holdfast")
+            self.api.call("DELETE", "secrets/holdfast-client-cert")
             install().check_returncode()
             password = self.secret("holdfast")
             self.assertIn("field is immutable", self.sync(values=["replicaCount=0"]).stderr)
             self.assertIn("user passwd", self.upgrade("auth.rbac.rootPassword=other", check=False).stderr)
             self.assertEqual(self.secret("holdfast"), password)
+
+    def test_a_release_keeps_its_client_scheme_and_ca(self):
+        def state():
+            return self.spec("statefulset/holdfast"), (self.api.call("GET", "secrets/holdfast-client-cert") or {}).get("data")
+        for values in ["auth.client.secureTransport=false"], []:
+            self.assertIn("http://" if values else "https://", self.install(*values).stdout)
+            before = state()
+            self.helm("upgrade", "holdfast", CHART, "--reset-values")
+            self.assertRegex(self.sync("--dry-run=server").stderr, "(?s)StatefulSet.*(updates to statefulset spec|field is immutable)" if values
+                             else '(?s)"holdfast-client-cert" is invalid.*field is immutable')
+            self.assertEqual(state(), before)
+            self.helm("uninstall", "holdfast")
+        self.install()
+        self.assertEqual(state()[1], before[1])
+
+        files = self.secret("holdfast-client-cert")
+        for name, text in files.items():
+            (self.api.folder / name).write_text(text)
+        for name in f"holdfast.{DOMAIN}", f"holdfast-4.holdfast-headless.{DOMAIN}":
+            subprocess.run(["openssl", "verify", "-CAfile", "ca.crt", "-purpose", "sslserver", "-verify_hostname", name, "-verify_ip", "127.0.0.1",
+                            "tls.crt"], cwd=self.api.folder, check=True)
+        self.api.call("DELETE", "secrets/holdfast-client-cert")
+        self.upgrade()
+        self.assertNotEqual(self.secret("holdfast-client-cert")["ca.crt"], files["ca.crt"])
 
     def test_changing_the_root_password(self):
         self.install()

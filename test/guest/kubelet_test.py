@@ -72,6 +72,11 @@ class NodeCase(ChartCase):
     def log_in(self):
         self.flags.append(f"--user=root:{self.secret('holdfast')['etcd-root-password']}")
 
+    def trust_generated_ca(self):
+        ca = NODE.folder / "client-ca.crt"
+        ca.write_text(self.secret("holdfast-client-cert")["ca.crt"])
+        self.endpoint, self.flags = f"https://{self.name}.{DOMAIN}:2379", [f"--cacert={ca}"]
+
     def pods(self):
         return self.api.call("GET", "pods")["items"]
 
@@ -253,6 +258,7 @@ class Chart(NodeCase):
 
     def test_replacing_the_peer_ca_on_ipv6(self):
         self.install("service.ipFamilies={IPv6}")
+        self.trust_generated_ca()
         self.log_in()
         self.wait_for_members(3)
         self.assertEqual(self.api.call("GET", "services/holdfast-headless")["spec"]["ipFamilies"], ["IPv6"])
@@ -269,6 +275,7 @@ class Chart(NodeCase):
     def test_single_member_with_an_arbitrary_user(self):
         values = "replicaCount=1,containerSecurityContext.runAsUser=1000650000,podSecurityContext.fsGroup=1000650000"
         self.install(values)
+        self.trust_generated_ca()
         self.log_in()
         with self.writing(), self.replacing_pods(1):
             self.uninstall()
@@ -278,7 +285,7 @@ class Chart(NodeCase):
         self.lose_volumes(0)
         self.wait_for_members(1)
         self.assertNotIn("kvs", self.query("get", "--prefix", "key"))
-        self.flags.clear()
+        self.kubectl("exec", "holdfast-0", "--", "holdfastctl", self.flags.pop(), *TIMEOUTS, "get", "key")
         self.assert_refused("user name is empty", "get", "key")
 
     def test_upgrade_from_the_first_chart(self):

@@ -48,9 +48,11 @@ auth:
       existingSecret: ""  # if empty, the chart generates an RSA key
     signMethod: RS256
     ttl: 10m
-  # secureTransport needs one of: existingSecret, issuerRef, useAutoTLS.
+  # With secureTransport, but without existingSecret, issuerRef and useAutoTLS, the chart generates a CA and a certificate
+  # for the port, valid for ten years.
   client:
-    secureTransport: false
+    # "" means true for a new release with auth.rbac.create, except in a subchart. An upgrade keeps the release's choice.
+    secureTransport: ""
     useAutoTLS: false
     existingSecret: ""
     issuerRef: {}  # a cert-manager issuer, such as {kind: Issuer, name: clients}
@@ -58,7 +60,6 @@ auth:
     certFilename: cert.pem
     certKeyFilename: key.pem
     caFilename: ""  # needs enableAuthentication
-  # Without existingSecret, issuerRef and useAutoTLS, the chart generates a CA and a certificate, valid for ten years.
   peer:
     secureTransport: true
     allowInsecure: false  # allows a peer port that requires no certificate, or shares the clients' CA
@@ -79,7 +80,7 @@ networkPolicy:
   extraIngress: []  # additional ingress rules; each must list its `ports`
 
 autoCompactionMode: periodic
-autoCompactionRetention: 1h
+autoCompactionRetention: 1h  # in revision mode, a number of revisions
 initialClusterToken: ""  # defaults to the release's namespace and name
 logLevel: info
 maxClusterVersion: ""  # such as "3.6": allows a rollback to that etcd release

@@ -50,14 +50,43 @@ app.kubernetes.io/component: {{ toYaml . }}
 {{- end }}
 {{- end }}
 
-{{/* Takes auth.client or auth.peer. */}}
+{{/* Takes (list $ "client") or (list $ "peer"). */}}
 {{- define "holdfast.scheme" -}}
-{{ .secureTransport | ternary "https" "http" }}
+{{ if or (get (first .).Values.auth (last .)).secureTransport (include "holdfast.generatedSecret" .) }}https{{ else }}http{{ end }}
 {{- end }}
 
-{{/* Returns "true" or nothing. */}}
-{{- define "holdfast.generatesPeerCertificate" -}}
-{{- with .Values.auth.peer }}{{ if and .secureTransport (not (or .existingSecret .issuerRef .useAutoTLS)) }}true{{ end }}{{ end }}
+{{/* Takes (list $ "client") or (list $ "peer"). Returns the name of the Secret with the port's generated certificate, or nothing. */}}
+{{- define "holdfast.generatedSecret" -}}
+{{- $root := first . }}
+{{- $tls := get $root.Values.auth (last .) }}
+{{- $secret := print (include "holdfast.fullname" $root) (eq (last .) "peer" | ternary "-peer-tls" "-client-cert") }}
+{{- if not (or $tls.existingSecret $tls.issuerRef $tls.useAutoTLS) }}
+{{- if or $tls.secureTransport (and (eq (last .) "client") (not (kindIs "bool" $tls.secureTransport)) (include "holdfast.defaultsToClientTLS" (list $root $secret))) }}
+{{- $secret }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list $ SECRET). Returns "true" or nothing. The clients of an existing release, and a parent chart, already have a URL. */}}
+{{- define "holdfast.defaultsToClientTLS" -}}
+{{- $root := first . }}
+{{- $release := $root.Release }}
+{{- with lookup "apps/v1" "StatefulSet" $release.Namespace (include "holdfast.fullname" $root) }}
+  {{- range .spec.template.spec.volumes }}{{ if eq (dig "secret" "secretName" "" .) (last $) }}true{{ end }}{{ end }}
+{{- else }}
+  {{- $first := lookup "v1" "Secret" $release.Namespace (printf "sh.helm.release.v1.%s.v1" $release.Name) }}
+  {{- $isNew := or $release.IsInstall (and (eq $release.Revision 2) (eq (dig "metadata" "labels" "status" "" $first) "failed")) }}
+  {{- if or (lookup "v1" "Secret" $release.Namespace (last $)) (and $isNew $root.Values.auth.rbac.create (not (include "holdfast.valuePrefix" $root))) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list $ "client") or (list $ "peer"). Returns the DNS names of the port's certificate as JSON. The wildcard lets the cluster grow. */}}
+{{- define "holdfast.dnsNames" -}}
+{{- $root := first . }}
+{{- $name := include "holdfast.fullname" $root }}
+{{- $service := print $name "." $root.Release.Namespace }}
+{{- $clients := list "localhost" $name $service (print $service ".svc") (print $service ".svc." $root.Values.clusterDomain) }}
+{{- prepend (eq (last .) "client" | ternary $clients list) (print "*." (include "holdfast.domain" $root)) | toJson }}
 {{- end }}
 
 {{/* Takes (list $ "client") or (list $ "peer"). Returns YAML with the secret and the paths of its files, if there is one. */}}
@@ -65,16 +94,17 @@ app.kubernetes.io/component: {{ toYaml . }}
 {{- $root := first . -}}
 {{- $kind := last . -}}
 {{- $tls := get $root.Values.auth $kind -}}
-{{- $issued := or $tls.issuerRef (and (eq $kind "peer") (include "holdfast.generatesPeerCertificate" $root)) -}}
+{{- $generated := include "holdfast.generatedSecret" . -}}
+{{- $issued := or $tls.issuerRef $generated -}}
 {{- $sources := compact (list $tls.existingSecret $issued $tls.useAutoTLS) -}}
-{{- if ne (len $sources) ($tls.secureTransport | ternary 1 0) -}}
-{{- fail (printf "auth.%s.secureTransport and exactly one of existingSecret, issuerRef and useAutoTLS must be set together" $kind) -}}
+{{- if gt (len $sources) (eq (include "holdfast.scheme" .) "https" | ternary 1 0) -}}
+{{- fail (printf "Set at most one of existingSecret, issuerRef and useAutoTLS, together with auth.%s.secureTransport=true" $kind) -}}
 {{- end -}}
-{{- if and $tls.enableAuthentication (not $issued) (not $tls.existingSecret) -}}
+{{- if and $tls.enableAuthentication (not (or $tls.issuerRef $tls.existingSecret (and $generated (eq $kind "peer")))) -}}
 {{- fail (printf "auth.%s.enableAuthentication needs issuerRef or existingSecret" $kind) -}}
 {{- end -}}
 {{- if or $issued $tls.existingSecret }}
-secret: {{ $tls.existingSecret | default (printf "%s-%s-tls" (include "holdfast.fullname" $root) $kind) | quote }}
+secret: {{ or $tls.existingSecret $generated | default (printf "%s-%s-tls" (include "holdfast.fullname" $root) $kind) | quote }}
 cert: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certFilename "tls.crt" }}
 key: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certKeyFilename "tls.key" }}
 {{- with empty $issued | ternary (or $tls.caFilename (and $tls.enableAuthentication "ca.crt")) "ca.crt" }}

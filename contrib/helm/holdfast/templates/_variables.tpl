@@ -2,8 +2,8 @@
 {{- define "holdfast.variables" -}}
 {{- $name := include "holdfast.fullname" . }}
 {{- $domain := include "holdfast.domain" . }}
-{{- $clientScheme := include "holdfast.scheme" .Values.auth.client }}
-{{- $peerScheme := include "holdfast.scheme" .Values.auth.peer }}
+{{- $clientScheme := include "holdfast.scheme" (list . "client") }}
+{{- $peerScheme := include "holdfast.scheme" (list . "peer") }}
 {{- $files := dict "client" (include "holdfast.tls" (list . "client") | fromYaml) "peer" (include "holdfast.tls" (list . "peer") | fromYaml) }}
 - {name: ETCD_DATA_DIR, value: {{ print "/var/lib/etcd/" .Values.persistence.dataDirectory | clean }}}
 - {name: ETCD_INITIAL_CLUSTER_STATE, value: auto}
@@ -39,6 +39,10 @@
 - {name: {{ $prefix }}CLIENT_CERT_AUTH, value: "true"}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- if include "holdfast.generatedSecret" (list . "client") }}
+# For holdfastctl in `kubectl exec`.
+- {name: ETCDCTL_CACERT, value: {{ quote $files.client.ca }}}
 {{- end }}
 {{- /* The CA may also sign for others. The members share one certificate, so it is valid for the first pod. */}}
 {{- if and $files.peer.ca (not (regexMatch "_PEER_(CERT_ALLOWED_|CLIENT_CERT_FILE)" (toJson .Values.extraEnvVars))) }}

@@ -2,7 +2,7 @@
 {{- range $kind := list "client" "peer" }}
 {{- with (get $.Values.auth $kind).issuerRef }}
 ---
-# The wildcard lets the cluster grow without a new certificate. Members read a renewed one without a restart.
+# Members read a renewed certificate without a restart.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
@@ -13,40 +13,45 @@ spec:
   issuerRef: {{ toJson . }}
   privateKey: {algorithm: ECDSA}
   usages: [digital signature, server auth, client auth]
-  dnsNames:
-    - "*.{{ include "holdfast.domain" $ }}"
-    {{- if eq $kind "client" }}
-    - localhost
-    - {{ toYaml $name }}
-    - {{ $name }}.{{ $.Release.Namespace }}
-    - {{ $name }}.{{ $.Release.Namespace }}.svc
-    - {{ $name }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
+  dnsNames: {{ include "holdfast.dnsNames" (list $ $kind) }}
+  {{- if eq $kind "client" }}
   ipAddresses: [127.0.0.1, "::1"]
-    {{- end }}
+  {{- end }}
 {{- end }}
 {{- end }}
-{{- if include "holdfast.generatesPeerCertificate" . }}
 {{- $domain := include "holdfast.domain" . }}
-{{- $stored := lookup "v1" "Secret" .Release.Namespace (print $name "-peer-tls") }}
+{{- range $kind := list "client" "peer" }}
+{{- with $secret := include "holdfast.generatedSecret" (list $ $kind) }}
+{{- $stored := lookup "v1" "Secret" $.Release.Namespace $secret }}
 {{- $annotations := dig "metadata" "annotations" dict $stored }}
+{{- if and $stored (or (ne (get $annotations "holdfast/domain") $domain) (hasKey $annotations "cert-manager.io/certificate-name")) }}
+{{- fail (printf "The Secret %s exists, but this chart didn't generate it for %s. Pass the previous auth.%s and clusterDomain values, or delete the Secret to get a new CA" $secret $domain $kind) }}
+{{- end }}
+{{- $data := $stored.data }}
 {{- if not $stored }}
 {{- $days := 3650 }}
-{{- $ca := genCA (print $name "-peer-ca") $days }}
-{{- $certificate := genSignedCert (print $name "-peer") nil (list (print "*." $domain)) $days $ca }}
+{{- $ca := genCA (print $name "-" $kind "-ca") $days }}
+{{- $addresses := eq $kind "client" | ternary (list "127.0.0.1" "::1") list }}
+{{- $certificate := genSignedCert (print $name "-" $kind) $addresses (include "holdfast.dnsNames" (list $ $kind) | fromJsonArray) $days $ca }}
+{{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $certificate.Cert) "tls.key" (b64enc $certificate.Key) }}
+{{- end }}
+{{- if or (not $stored) (eq $kind "client") }}
 ---
 # The CA signs only this certificate, and its key is discarded. The names are those of cert-manager.
 apiVersion: v1
 kind: Secret
 type: kubernetes.io/tls
 metadata:
-  name: {{ $name }}-peer-tls
+  name: {{ $secret }}
+{{- if eq $kind "peer" }}
   {{- /* A hook, so that `helm rollback` can't restore a replaced key. */}}
-  {{- include "holdfast.metadata" (list . (dict "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade" "holdfast/domain" $domain))) }}
-data:
-  ca.crt: {{ b64enc $ca.Cert }}
-  tls.crt: {{ b64enc $certificate.Cert }}
-  tls.key: {{ b64enc $certificate.Key }}
-{{- else if or (ne (get $annotations "holdfast/domain") $domain) (hasKey $annotations "cert-manager.io/certificate-name") }}
-{{- fail (printf "The Secret %s-peer-tls exists, but this chart didn't generate it for %s. Pass the previous auth.peer and clusterDomain values, or delete the Secret to get a new CA" $name $domain) }}
+  {{- include "holdfast.metadata" (list $ (dict "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade" "holdfast/domain" $domain))) }}
+{{- else }}
+  {{- /* Clients have copies of the CA, so nothing may replace it, and a reinstallation finds it again. */}}
+  {{- include "holdfast.metadata" (list $ (dict "annotations" (dict "helm.sh/resource-policy" "keep" "holdfast/domain" $domain))) }}
+immutable: true  # if an update is rejected, set auth.client.existingSecret; it would have replaced the CA
+{{- end }}
+data: {{- toYaml $data | nindent 2 }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -20,7 +20,7 @@ data:
   prefix-quotas: {{ .Values.prefixQuotas | default "" | quote }}
   members: |
     {{- range until $count }}
-    {{ $name }}-{{ . }}={{ include "holdfast.scheme" $.Values.auth.peer }}://{{ $name }}-{{ . }}.{{ include "holdfast.domain" $ }}:2380
+    {{ $name }}-{{ . }}={{ include "holdfast.scheme" (list $ "peer") }}://{{ $name }}-{{ . }}.{{ include "holdfast.domain" $ }}:2380
     {{- end }}
 {{- if .Values.persistence.enabled }}
 ---
@@ -31,5 +31,5 @@ metadata:
   name: {{ $name }}-volumes
   {{- include "holdfast.metadata" (list . (dict "annotations" (dict "helm.sh/resource-policy" "keep"))) }}
 data:
-  peer-scheme: {{ include "holdfast.scheme" .Values.auth.peer }}
+  peer-scheme: {{ include "holdfast.scheme" (list . "peer") }}
 {{- end }}

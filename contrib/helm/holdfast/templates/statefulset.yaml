@@ -164,12 +164,14 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
-        {{- /* Under `helm template`, validate.yaml can't see that the members use http. Claim templates are immutable, so this
-               annotation makes Kubernetes reject the update, which would lose the quorum. `helm upgrade` leaves it as it is. */}}
+        {{- /* Under `helm template`, the chart can't see that the members use http. Claim templates are immutable, so these annotations
+               make Kubernetes reject an update that would lose the quorum or the clients. `helm upgrade` leaves them as they are. */}}
         {{- $annotations := merge dict (.annotations | default dict) }}
-        {{- $marker := "holdfast/created-with-generated-peer-tls" }}
-        {{- if empty $running | ternary (include "holdfast.generatesPeerCertificate" $) (dig "spec" "volumeClaimTemplates" list $running | toJson | contains $marker) }}
+        {{- range $kind := list "client" "peer" }}
+        {{- $marker := printf "holdfast/created-with-generated-%s-tls" $kind }}
+        {{- if empty $running | ternary (include "holdfast.generatedSecret" (list $ $kind)) (dig "spec" "volumeClaimTemplates" list $running | toJson | contains $marker) }}
         {{- $_ := set $annotations $marker "true" }}
+        {{- end }}
         {{- end }}
         {{- include "holdfast.fields" (dict "annotations" $annotations "labels" .labels) | indent 8 }}
       spec:

@@ -58,6 +58,10 @@
 {{- if not (regexMatch `http://(0\.0\.0\.0|\[::\]|\$\(\w+\)):2381\b` (or $effective.HOLDFAST_LISTEN_METRICS_URLS $effective.ETCD_LISTEN_METRICS_URLS)) }}
 {{- fail "The probes use port 2381. Add http://0.0.0.0:2381 to ETCD_LISTEN_METRICS_URLS in extraEnvVars" }}
 {{- end }}
+{{- $retention := or $effective.HOLDFAST_AUTO_COMPACTION_RETENTION $effective.ETCD_AUTO_COMPACTION_RETENTION "0" }}
+{{- if and (eq (or $effective.HOLDFAST_AUTO_COMPACTION_MODE $effective.ETCD_AUTO_COMPACTION_MODE "") "revision") (regexMatch `^[\d.]+ ?[a-zA-Z]` $retention) }}
+{{- fail (printf "The revision mode of auto-compaction needs the number of revisions to keep, but the retention is %s. Add, for example, --set %sautoCompactionRetention=10000" $retention (include "holdfast.valuePrefix" .)) }}
+{{- end }}
 {{- /* Kubernetes leaves a reference to an undefined variable as it is. Bitnami's chart defines MY_POD_NAME, MY_POD_IP and MY_STS_NAME. */}}
 {{- range regexFindAll `\$\(MY_(POD_NAME|POD_IP|STS_NAME)\)` (toJson .Values.extraEnvVars) -1 }}
 {{- if not (hasKey $effective (trimAll "$()" .)) }}
@@ -99,7 +103,7 @@
 {{- end }}
 
 {{- /* The members store their peer URLs. Only a cluster with a single pod can change its scheme or CA in a rolling update. */}}
-{{- $scheme := include "holdfast.scheme" $peer }}
+{{- $scheme := include "holdfast.scheme" (list . "peer") }}
 {{- $keep := dict "http" "auth.peer.secureTransport=false,auth.peer.allowInsecure=true" "https" "auth.peer.secureTransport=true" }}
 {{- $guide := "To change it, see \"Turn on peer TLS in an existing cluster\" in docs/helm.md" }}
 {{- $members := (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")).data }}
