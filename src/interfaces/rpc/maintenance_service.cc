@@ -26,6 +26,7 @@ constexpr env::Duration kCheckInterval = std::chrono::seconds(1);
 struct Transfer : std::enable_shared_from_this<Transfer> {
   grpc::StreamCallRef call;
   std::unique_ptr<api::DatabaseSnapshot> snapshot;
+  std::function<absl::Status()> check_permission;  // for each piece
   uint64_t sent = 0;
   bool waiting = false;
   env::TimerId timer = 0;  // runs while there is a snapshot
@@ -48,6 +49,8 @@ struct Transfer : std::enable_shared_from_this<Transfer> {
       self->waiting = false;
       if (self->call->done() || !self->snapshot) return;
       if (!piece.ok()) return self->call->finish(to_wire(piece.status()));
+      if (const absl::Status status = self->check_permission(); !status.ok())
+        return self->call->finish(to_wire(status));
       self->write(*piece);
       self->pump();
     });
@@ -103,6 +106,9 @@ class SnapshotSession : public grpc::StreamSession {
       : rpc_(rpc), context_(std::move(context)), transfer_(std::make_shared<Transfer>()) {
     if (CallGate::requires_leader(*call)) ticket_ = rpc.leader.watch(call);
     transfer_->call = std::move(call);
+    transfer_->check_permission = [&rpc, caller = context_.caller] {
+      return rpc.gate.check_role_again(caller, auth::kBackupRole);
+    };
   }
   ~SnapshotSession() override { transfer_->close(); }
 

@@ -88,6 +88,8 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
       std::make_unique<StorageVersion>(*machine, shared_.view, environment.log, [this] { version_lowered_(); });
   watch_feed = std::make_shared<watch::WatchFeed>(machine->store(), environment.metrics);  // shared with the hubs
   watch_publisher = std::make_unique<WatchPublisher>(watch_feed);
+  auth.on_change(
+      [feed = watch_feed](auto before, auto after) { feed->publish({std::move(before), std::move(after)}); });
   observers_.add(*storage_version_);
   observers_.add(*watch_publisher);
   machine->set_observer(&observers_);

@@ -157,6 +157,7 @@ struct ServerConfig {
   std::string tls_max_version;
   std::vector<std::string> cors;            // sorted; "*" allows all
   std::vector<std::string> host_whitelist;  // sorted; empty or "*" allows all
+  std::string local_access_group;           // empty: all local accounts may connect
   std::string auth_token;
   uint64_t bcrypt_cost = 0;
   std::string root_password_file;

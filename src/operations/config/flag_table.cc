@@ -259,9 +259,13 @@ const ServerFlag kFlags[] = {
     {"tls-max-version", at<&C::tls_max_version>, "", "", built, Group::security, "",
      "Maximum TLS version: TLS1.2 or TLS1.3. The default is the newest."},
     {"cors", Origins{at<&C::cors>}, "*", "", built, Group::security, "",
-     "Origins from which browsers may send requests (empty or *: all)."},
+     "Other origins whose pages may send requests (*: all). Unless this is set, they are refused."},
     {"host-whitelist", SortedTexts{at<&C::host_whitelist>}, "*", "", built, Group::security, "",
-     "Host names accepted in HTTP requests without TLS (empty or *: all)."},
+     "Host names accepted in HTTP requests without TLS (*: all). Pages from these hosts may send requests. Unless this "
+     "is set, browsers must use an IP address, localhost or an advertised name."},
+    {"local-access-group", at<&C::local_access_group>, "", "", built, Group::security, "",
+     "Only this Unix group, root and the member's own account may connect to the client and peer ports on loopback "
+     "addresses and Unix sockets (empty: all accounts)."},
 
     {"auth-token", at<&C::auth_token>, "simple", "", built, Group::auth, "",
      "Authentication token type: 'simple', or 'jwt' followed by options, as in jwt,priv-key=FILE,sign-method=RS256."},

@@ -326,9 +326,11 @@ size_t AuthStore::memory_bytes() const {
 AuthStore::AuthStore() { publish(); }
 
 void AuthStore::publish() {
+  std::shared_ptr<const AuthState> before = state();
   published_.store(std::make_shared<const AuthState>(state_));
   revision_.store(state_.revision);
   enabled_.store(state_.enabled);
+  if (listener_) listener_(std::move(before), state());
 }
 
 RecordChanges AuthStore::commit(RecordChanges changes) {

@@ -14,6 +14,7 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -294,6 +295,10 @@ class AuthStore : public Permissions {
   absl::StatusOr<RecordChanges> revoke_permission(std::string_view role, std::string_view key,
                                                   std::string_view range_end);  // AUT-15
 
+  // `listener` gets the states before and after each change, once the new one is published.
+  using Listener = std::function<void(std::shared_ptr<const AuthState>, std::shared_ptr<const AuthState>)>;
+  void on_change(Listener listener) { listener_ = std::move(listener); }
+
   // --- any thread ---
 
   std::shared_ptr<const AuthState> state() const { return published_.load(); }
@@ -320,6 +325,7 @@ class AuthStore : public Permissions {
   RecordChanges commit(RecordChanges changes);
 
   AuthState state_;
+  Listener listener_;
   // The users who have a role, by the role's name.
   absl::flat_hash_map<std::string, absl::btree_set<std::string>> holders_;
 
