@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "api/checks.h"
+#include "api/txn_meaning.h"
 #include "api/entry_references.h"
 #include "api/go_protobuf.h"
 #include "api/raft_request.h"
@@ -26,7 +27,7 @@ constexpr size_t kShallowBytes = 100;
 
 // Checks run on requests as they come; they must stand anything that can be parsed.
 void check_fields(const pb::InternalRaftRequest& message) {
-  (void)api::check_txn_request(message.txn(), 128);
+  if (api::check_txn_request(message.txn(), 128).ok()) (void)api::check_txn_meaning(message.txn());
   (void)api::find_overlaps(message.txn(), 1);
   (void)api::check_range_stream_request(api::view_of(message.range()));
   (void)api::check_put_request(api::view_of(message.put()));

@@ -40,6 +40,13 @@ void wait_for_older_keys(Steps& steps, Watcher& watcher, const std::string& pref
 
 // ---- Candidate
 
+// Returns the first pair that the transaction's last operation has read, or null.
+static const mvccpb::KeyValue* last_pair_of(const pb::TxnResponse& response) {
+  if (response.responses().empty()) return nullptr;
+  const auto& pairs = response.responses().rbegin()->response_range().kvs();
+  return pairs.empty() ? nullptr : &pairs[0];
+}
+
 Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, const CallOptions& options,
                      Steps::Done done)
     : watcher_(watcher),
@@ -48,25 +55,44 @@ Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, con
       done_(std::move(done)),
       steps_(client, options) {
   const pb::RequestOp oldest = op::get(first_created(request_.name + "/"));
-  const pb::RequestOp put = op::put(key_, request_.value, request_.lease);
-  const Txn enter = Txn().when(create_revision_of(key_) == 0).then(put, oldest).otherwise(put, oldest, op::get(key_));
+  const Txn enter = Txn()
+                        .when(create_revision_of(key_) == 0)
+                        .then(op::put(key_, request_.value, request_.lease), oldest)
+                        .otherwise(op::get(key_));
   steps_.call(enter.request(), [this](const absl::Status& status, pb::TxnResponse& response) {
     if (!status.ok()) return finish(status);
+    has_entered_ = true;
     on_entered(response);
   });
 }
 
 void Candidate::on_entered(const pb::TxnResponse& response) {
-  const auto has_key = [&](int index) { return !response.responses(index).response_range().kvs().empty(); };
-  if (response.responses_size() != (response.succeeded() ? 2 : 3) || !has_key(1) ||
-      (!response.succeeded() && !has_key(2)))
-    return finish(absl::InternalError("the response is incomplete"));
-  has_entered_ = true;
+  if (response.succeeded()) {
+    revision_ = response.header().revision();
+    return on_written(response);
+  }
+  const mvccpb::KeyValue* const own = last_pair_of(response);
+  if (own == nullptr) return finish(absl::InternalError("the response is incomplete"));
+  revision_ = own->create_revision();
+  // This is a second step, so that an abandoned attempt whose request arrives late changes nothing.
+  write_key_again();
+}
+
+void Candidate::write_key_again() {
+  pb::TxnRequest write = proclamation(key_, revision_, request_.lease, request_.value);
+  *write.add_success() = op::get(first_created(request_.name + "/"));
+  steps_.call(write, [this](const absl::Status& status, pb::TxnResponse& response) {
+    if (!status.ok()) return withdraw(status);
+    response.succeeded() ? on_written(response) : lose();
+  });
+}
+
+void Candidate::on_written(const pb::TxnResponse& response) {
   header_ = response.header();
   written_at_ = header_.revision();
-  revision_ = response.succeeded() ? written_at_ : response.responses(2).response_range().kvs(0).create_revision();
-  const mvccpb::KeyValue& oldest = response.responses(1).response_range().kvs(0);
-  if (oldest.create_revision() == revision_) return finish(absl::OkStatus());
+  const mvccpb::KeyValue* const oldest = last_pair_of(response);
+  if (oldest == nullptr) return finish(absl::InternalError("the response is incomplete"));
+  if (oldest->create_revision() == revision_) return finish(absl::OkStatus());
   if (request_.goal == Goal::try_lock) return withdraw(failed_precondition("mutex: Locked by another session"));
   wait();
 }
@@ -83,20 +109,14 @@ void Candidate::check_key() {
   steps_.call(op::get(key_).request_range(), [this](const absl::Status& status, pb::RangeResponse& own) {
     if (!status.ok()) return withdraw(status);
     if (request_.goal != Goal::lead) header_ = own.header();
-    if (own.kvs_size() != 0 && own.kvs(0).create_revision() == revision_)
-      return own.kvs(0).mod_revision() == written_at_ ? finish(status) : write_key_again();
-    revision_ = 0;
-    finish(lost_error());
+    if (own.kvs_size() == 0 || own.kvs(0).create_revision() != revision_) return lose();
+    own.kvs(0).mod_revision() == written_at_ ? finish(status) : write_key_again();
   });
 }
 
-void Candidate::write_key_again() {
-  steps_.call(proclamation(key_, revision_, request_.lease, request_.value),
-              [this](const absl::Status& status, pb::TxnResponse& response) {
-                if (!status.ok()) return withdraw(status);
-                if (!response.succeeded()) revision_ = 0;
-                finish(response.succeeded() ? status : lost_error());
-              });
+void Candidate::lose() {
+  revision_ = 0;
+  finish(lost_error());
 }
 
 absl::Status Candidate::lost_error() const {

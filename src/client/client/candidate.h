@@ -65,9 +65,11 @@ class Candidate {
 
  private:
   void on_entered(const pb::TxnResponse& response);
+  void write_key_again();
+  void on_written(const pb::TxnResponse& response);
   void wait();
   void check_key();
-  void write_key_again();
+  void lose();
   void finish(const absl::Status& status) { std::exchange(done_, nullptr)(status); }
 
   Watcher& watcher_;

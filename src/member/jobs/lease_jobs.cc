@@ -19,15 +19,11 @@ LeaseCheckpointer::LeaseCheckpointer(Parts parts)
     : PeriodicJob(parts.executor, kCheckpointInterval, FirstRun::at_start), parts_(parts) {}
 
 void LeaseCheckpointer::run() {
-  if (under_way_) return;
-  auto due = parts_.leases.with(
+  if (under_way_ || !parts_.leadership.is_established()) return;
+  const auto due = parts_.leases.with(
       [this](lease::Lessor& lessor) { return lessor.checkpoints_due(parts_.executor.now(), kCheckpointsPerEntry); });
-  if (due.empty()) return;
-  under_way_ = true;
-  parts_.leadership.confirm({.reply_on = &parts_.executor}, [this, due = std::move(due)](const absl::Status& leads) {
-    if (leads.ok()) return propose(due);
-    under_way_ = false;
-  });
+  under_way_ = !due.empty();
+  if (under_way_) propose(due);
 }
 
 void LeaseCheckpointer::propose(const std::vector<lease::Checkpoint>& checkpoints) {

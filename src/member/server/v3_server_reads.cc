@@ -6,6 +6,7 @@
 #include "api/checks.h"
 #include "api/quota.h"
 #include "api/request_text.h"
+#include "api/txn_meaning.h"
 #include "apply/kv_operations.h"
 #include "apply/range.h"
 #include "apply/range_pieces.h"
@@ -261,6 +262,7 @@ void V3Server::txn(const api::CallContext& context, std::unique_ptr<pb::TxnReque
   if (!has_capacity(api::cost(*request))) return refuse_with_no_space(context, std::move(done));
   if (absl::Status status = api::check_txn_request(*request, options_.max_txn_ops); !status.ok())
     return fail(done, std::move(status));
+  if (absl::Status status = api::check_txn_meaning(*request); !status.ok()) return fail(done, std::move(status));
   if (costly_writes_.is_costly(*request))
     return costly_writes_.propose_txn(context, std::move(request), bytes, client, std::move(done));
   if (!apply::is_txn_read_only(*request))

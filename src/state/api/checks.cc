@@ -6,7 +6,6 @@
 
 #include "absl/container/btree_map.h"
 #include "absl/container/flat_hash_set.h"
-#include "api/txn_order.h"
 #include "base/errors.h"
 #include "rpc.pb.h"
 
@@ -116,23 +115,6 @@ bool reuses_deleted_key(const pb::TxnRequest& txn, std::optional<std::string_vie
 
 absl::Status check_txn_fields(const pb::TxnRequest& request, int max_ops);
 
-// etcd takes an unknown result for true, and an operand of another target for zero (TXN-06).
-absl::Status check_compare(const pb::Compare& compare) {
-  if (compare.key().empty()) return error(EtcdError::empty_key);
-  if (!pb::Compare::CompareResult_IsValid(compare.result()) || !pb::Compare::CompareTarget_IsValid(compare.target()))
-    return invalid_argument("etcdserver: a compare has an unknown target or result");
-  const auto is_dropped = [&](bool is_set, pb::Compare::CompareTarget target) {
-    return is_set && compare.target() != target;
-  };
-  if (is_dropped(compare.version() != 0, pb::Compare::VERSION) ||
-      is_dropped(compare.create_revision() != 0, pb::Compare::CREATE) ||
-      is_dropped(compare.mod_revision() != 0, pb::Compare::MOD) ||
-      is_dropped(!compare.value().empty(), pb::Compare::VALUE) || is_dropped(compare.lease() != 0, pb::Compare::LEASE))
-    return invalid_argument("etcdserver: the operand of a compare doesn't belong to its target, which is " +
-                            pb::Compare::CompareTarget_Name(compare.target()));
-  return absl::OkStatus();
-}
-
 absl::Status check_operation(const pb::RequestOp& operation, int max_ops) {
   switch (operation.request_case()) {
     case pb::RequestOp::kRequestRange:
@@ -152,7 +134,8 @@ absl::Status check_operation(const pb::RequestOp& operation, int max_ops) {
 absl::Status check_txn_fields(const pb::TxnRequest& request, int max_ops) {
   const int ops = std::max({request.compare_size(), request.success_size(), request.failure_size()});
   if (ops > max_ops) return error(EtcdError::too_many_ops);
-  for (const pb::Compare& compare : request.compare()) RETURN_IF_ERROR(check_compare(compare));
+  for (const pb::Compare& compare : request.compare())
+    if (compare.key().empty()) return error(EtcdError::empty_key);
   for (const Operations* branch : {&request.success(), &request.failure()})
     for (const pb::RequestOp& operation : *branch) RETURN_IF_ERROR(check_operation(operation, max_ops - ops));
   return absl::OkStatus();
@@ -261,7 +244,7 @@ absl::Status check_txn_request(const pb::TxnRequest& request, int max_ops) {
     Writes writes;
     if (!collect(*branch, writes)) return error(EtcdError::duplicate_key);
   }
-  return check_no_put_is_deleted(request);
+  return absl::OkStatus();
 }
 
 namespace {

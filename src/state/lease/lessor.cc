@@ -89,6 +89,7 @@ struct Lessor::Lease {
   env::Instant due = kForever;
   uint32_t place = kNotQueued;
   bool is_expired = false;  // expired() has returned it; another thread's `now` may still be earlier
+  bool awaits_checkpoint = false;  // checkpoints_due() has returned it, so a renewal must follow that in the log
   absl::btree_set<Item*, ByKey> items;
 
   int64_t ttl_left() const { return remaining_ttl > 0 ? remaining_ttl : ttl; }
@@ -170,6 +171,7 @@ std::optional<LeaseRecord> Lessor::checkpoint(LeaseId id, int64_t remaining_ttl,
   if (lease == nullptr) return std::nullopt;
   // The current expiry stays until the next promotion or renewal.
   lease->remaining_ttl = remaining_ttl;
+  lease->awaits_checkpoint = false;
   if (primary_) schedule_checkpoint(*lease, now);
   return LeaseRecord{.id = id, .ttl = lease->ttl, .remaining_ttl = remaining_ttl};
 }
@@ -404,7 +406,7 @@ Lessor::Renewal Lessor::renew(LeaseId id, env::Instant now) {
   if (lease == nullptr) return {.outcome = RenewOutcome::not_found};
   if ((lease->is_expired || lease->expiry <= now) && !mutant("lease.renewed_after_its_end"))
     return {.outcome = RenewOutcome::expired};
-  if (options_.checkpoints && lease->remaining_ttl > 0) return {.outcome = RenewOutcome::checkpointed};
+  if (options_.checkpoints && (lease->remaining_ttl > 0 || lease->awaits_checkpoint)) return {.outcome = RenewOutcome::checkpointed};
   refresh(*lease, env::Duration(0), now);
   return {.outcome = RenewOutcome::renewed, .ttl = lease->ttl};
 }
@@ -449,11 +451,12 @@ std::vector<Checkpoint> Lessor::checkpoints_due(env::Instant now, size_t limit) 
     const LeaseId id = scheduled_.front().id;
     std::pop_heap(scheduled_.begin(), scheduled_.end(), kLater);
     scheduled_.pop_back();
-    const Lease* lease = find(id);
+    Lease* lease = find(id);
     if (lease == nullptr || lease->expiry <= now) continue;
     const int64_t nanoseconds = (lease->expiry - now).count();
     const int64_t remaining = nanoseconds / 1'000'000'000 + (nanoseconds % 1'000'000'000 != 0);
     if (remaining >= lease->ttl) continue;
+    lease->awaits_checkpoint = true;
     due.push_back({id, remaining});
   }
   return due;

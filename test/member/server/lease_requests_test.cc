@@ -394,6 +394,7 @@ TEST_F(LeaseRequestsTest, LongLeasesAreCheckpointed) {
   EXPECT_TRUE(w.proposer.seen()[0].only_as_leader);
   // {ID: 7, remaining_TTL: 700}
   EXPECT_EQ(w.proposer.seen()[0].request, std::string("\x0a\x05\x08\x07\x10\xbc\x05", 7));
+  EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7))) << "the checkpoint would take the renewal back";
   checkpointer.stop();
   w.world.run_ready();
 }

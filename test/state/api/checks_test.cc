@@ -5,6 +5,7 @@
 #include <format>
 #include <ranges>
 
+#include "api/txn_meaning.h"
 #include "base/errors.h"
 #include "test/state/api/parse_text.h"
 
@@ -17,7 +18,10 @@ std::string text_of(const absl::Status& status) { return std::string(message(sta
 
 pb::TxnRequest txn(const std::string& text) { return parse_text("txn { " + text + " }").txn(); }
 
-std::string check(const std::string& text, int max_ops = 128) { return text_of(check_txn_request(txn(text), max_ops)); }
+std::string check(const std::string& text, int max_ops = 128) {
+  const absl::Status status = check_txn_request(txn(text), max_ops);
+  return text_of(status.ok() ? check_txn_meaning(txn(text)) : status);
+}
 
 const std::string kEmptyKey = "etcdserver: key is not provided";
 const std::string kDuplicate = "etcdserver: duplicate key given in txn request";

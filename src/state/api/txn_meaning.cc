@@ -1,4 +1,4 @@
-#include "api/txn_order.h"
+#include "api/txn_meaning.h"
 
 #include <algorithm>
 #include <compare>
@@ -14,6 +14,27 @@ namespace holdfast::api {
 namespace {
 
 namespace pb = etcdserverpb;
+
+// etcd takes an unknown result for true, and an operand of another target for zero.
+absl::Status check_operand(const pb::Compare& compare) {
+  if (!pb::Compare::CompareResult_IsValid(compare.result()) || !pb::Compare::CompareTarget_IsValid(compare.target()))
+    return invalid_argument("etcdserver: a compare has an unknown target or result");
+  const auto is_dropped = [&](bool is_set, pb::Compare::CompareTarget target) { return is_set && compare.target() != target; };
+  if (is_dropped(compare.version() != 0, pb::Compare::VERSION) || is_dropped(compare.create_revision() != 0, pb::Compare::CREATE) ||
+      is_dropped(compare.mod_revision() != 0, pb::Compare::MOD) || is_dropped(!compare.value().empty(), pb::Compare::VALUE) ||
+      is_dropped(compare.lease() != 0, pb::Compare::LEASE))
+    return invalid_argument("etcdserver: the operand of a compare doesn't belong to its target, which is " +
+                            pb::Compare::CompareTarget_Name(compare.target()));
+  return absl::OkStatus();
+}
+
+absl::Status check_operands(const pb::TxnRequest& txn) {
+  for (const pb::Compare& compare : txn.compare()) RETURN_IF_ERROR(check_operand(compare));
+  for (const auto* branch : {&txn.success(), &txn.failure()})
+    for (const pb::RequestOp& operation : *branch)
+      if (operation.has_request_txn()) RETURN_IF_ERROR(check_operands(operation.request_txn()));
+  return absl::OkStatus();
+}
 
 // Where a key's value or number may lie, relative to the operand of a compare.
 enum Side : uint8_t { kBelow = 1, kAt = 2, kAbove = 4 };
@@ -115,7 +136,8 @@ bool may_hide_a_delete(const pb::RequestOp& operation) {
 
 }  // namespace
 
-absl::Status check_no_put_is_deleted(const pb::TxnRequest& request) {
+absl::Status check_txn_meaning(const pb::TxnRequest& request) {
+  RETURN_IF_ERROR(check_operands(request));
   if (std::ranges::none_of(request.success(), may_hide_a_delete) &&
       std::ranges::none_of(request.failure(), may_hide_a_delete))
     return absl::OkStatus();
