@@ -18,18 +18,28 @@ const StoredTimeline& timeline_with_latest_users(const ClusterRestore& wanted) {
   return wanted.timeline.info.has_ended && open != wanted.catalog.rend() ? *open : wanted.timeline;
 }
 
-absl::StatusOr<recovery::UserRecords> read_latest_users(const BackupReader& reader, const RestoreWorkspace& place,
+absl::StatusOr<recovery::UserRecords> read_users_at_end(const BackupReader& reader, const RestoreWorkspace& place,
                                                         const StoredTimeline& timeline) {
   RETURN_IF_ERROR(timeline.error);
+  RETURN_IF_ERROR(place.clear());
   RETURN_IF_ERROR(restore(reader, place, timeline, {}).status());
   ASSIGN_OR_RETURN(const auto engine, place.open_engine(place.database()));
   return recovery::read_users(*engine);
 }
 
+// The open timeline may have begun with an old snapshot, or empty. The wanted one has then seen more changes of users.
+absl::StatusOr<recovery::UserRecords> read_latest_users(const BackupReader& reader, const RestoreWorkspace& place,
+                                                        const StoredTimeline& wanted, const StoredTimeline& newest) {
+  ASSIGN_OR_RETURN(recovery::UserRecords latest, read_users_at_end(reader, place, newest));
+  if (&newest == &wanted) return latest;
+  absl::StatusOr<recovery::UserRecords> own = read_users_at_end(reader, place, wanted);
+  return own.ok() && own->revision() <= latest.revision() ? latest : own;
+}
+
 absl::Status refuse_old_users(std::string_view why) {
   return failed_precondition(fmt::format(
       "{}. To restore the users, roles and passwords of the restore point, including those that were revoked later, "
-      "run `holdfastutl backup restore` with --old-users",
+      "run `holdfastutl backup restore` with --old-users, or start the members with --restore-old-users",
       why));
 }
 
@@ -56,7 +66,7 @@ absl::StatusOr<RestoredDatabase> restore_for_cluster(const BackupReader& reader,
   const bool replaces_users = wanted.users == Users::latest && !is_latest;
   absl::StatusOr<recovery::UserRecords> latest;
   if (replaces_users) {  // first, so that the disk never holds both databases
-    latest = read_latest_users(reader, place, newest);
+    latest = read_latest_users(reader, place, wanted.timeline, newest);
     if (!is_unusable(latest.status())) RETURN_IF_ERROR(latest.status());
     RETURN_IF_ERROR(place.clear());
   }

@@ -47,7 +47,7 @@ absl::StatusOr<UserKeys> load_keys(env::FileSystem& files, const std::string& pa
       return invalid_argument(
           fmt::format("--backup-key-file: {} has fewer than {} characters; generate a key with `openssl rand -hex 32`",
                       path, kKeyBytes));
-    // A backup that was sealed with the verbatim bytes then moves to the visible key, like in any rotation.
+    // New backups use the visible key. One that was sealed with the verbatim bytes still opens.
     if (std::string visible = visible_key(*bytes); visible.size() >= kKeyBytes && visible != verbatim)
       keys.push_back(std::move(visible));
     keys.emplace_back(verbatim);

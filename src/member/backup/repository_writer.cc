@@ -4,6 +4,7 @@
 
 #include "apply/alarm_store.h"
 #include "backup/guarded_snapshot.h"
+#include "backup/key_file.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "cluster/desired_members.h"
@@ -32,8 +33,11 @@ bool may_have_diverged(const consensus::MemberInfo& member) {
 // --- attaching ---
 
 bool RepositoryWriter::needs_rotation() const {
+  const UserKeys& keys = parts_.inputs.keys;
+  // Another form of the same key stays, because older releases can open only that one.
   return parts_.inputs.agrees_on_key && !repository_.manifest.is_contested() &&
-         repository_.manifest.key != key_id(parts_.inputs.keys);
+         repository_.manifest.key != key_id(keys) &&
+         (keys.empty() || !find_key({keys.front()}, repository_.manifest.key));
 }
 
 bool RepositoryWriter::needs_listing() const {

@@ -80,9 +80,11 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
               {{"timeline", (*timeline)->info.name}});
 
   RETURN_IF_ERROR(files.create_directories(place_.directory));
-  ASSIGN_OR_RETURN(const backup::RestoredDatabase restored,
-                   backup::restore_for_cluster({source_.store, repository->keys, std::move(progress)}, place_,
-                                               {catalog, **timeline, choice->target}));
+  ASSIGN_OR_RETURN(
+      const backup::RestoredDatabase restored,
+      backup::restore_for_cluster({source_.store, repository->keys, std::move(progress)}, place_,
+                                  {catalog, **timeline, choice->target,
+                                   source_.has_old_users ? backup::Users::of_restore_point : backup::Users::latest}));
   log.warn("restored the users", {{"result", restored.users_text}});
   restored_ = restored.restore_point;
   first_revision_ = backup::revision_for_restore(catalog, repository->manifest,

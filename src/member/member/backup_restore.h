@@ -23,8 +23,9 @@ struct BackupParts {
 struct RestoreSource {
   backup::ObjectStore& store;
   backup::UserKeys keys;
-  std::string choice;        // the flag's value
-  bool is_separate = false;  // it is --restore-source
+  std::string choice;          // the flag's value
+  bool is_separate = false;    // it is --restore-source
+  bool has_old_users = false;  // --restore-old-users
 };
 
 struct RestoreChoice {

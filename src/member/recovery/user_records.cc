@@ -7,6 +7,7 @@
 #include "auth/auth_store.h"
 #include "base/errors.h"
 #include "base/quoting.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
@@ -68,6 +69,11 @@ bool UserRecords::has_users() const {
   return std::ranges::any_of(values, [](const auto& each) { return each.first.first == Bucket::auth_users; });
 }
 
+uint64_t UserRecords::revision() const {
+  const auto found = values.find({Bucket::auth, std::string(auth::kRevisionKey)});
+  return found != values.end() && found->second.size() == 8 ? wire::read_be64(found->second.data()) : 0;
+}
+
 uint64_t UserRecords::digest() const {
   backend::RecordsDigest digest;
   for (const auto& [key, value] : values) digest.add(key.first, key.second, value);
@@ -113,6 +119,9 @@ absl::StatusOr<std::string> replace_users(backend::Engine& database, UserRecords
   if (stays_enabled && !has_root_user(newer))
     return failed_precondition(
         "the restored data is protected by authentication, but the newer users don't include a root user");
+  if (newer.revision() < older.revision())
+    return failed_precondition(
+        "the other users are older than those of the restored data, or belong to another cluster");
   if (stays_enabled) newer.values[{Bucket::auth, std::string(auth::kEnabledKey)}] = kAuthEnabled;
   RETURN_IF_ERROR(database.commit([&](backend::Engine::Writer& writer) {
     for (const auto& [key, value] : older.values)

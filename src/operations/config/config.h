@@ -140,6 +140,7 @@ struct ServerConfig {
   int64_t max_learners = 0;
   bool learner_serves_clients = false;
   std::string backup_url, backup_key_file, restore_from_backup, restore_source, restore_key_file;
+  bool restore_old_users = false;
   const std::string& restore_url() const { return restore_source.empty() ? backup_url : restore_source; }
   bool backup_unencrypted = false;
   env::Duration backup_interval{}, backup_retention{};

@@ -185,6 +185,8 @@ const ServerFlag kFlags[] = {
      "Read-only backup URL for --restore-from-backup. The default is --backup-url. Holdfast only."},
     {"restore-key-file", at<&C::restore_key_file>, "", "", built, Group::backup, "",
      "Encryption key file for --restore-source, or 'none'. The default is --backup-key-file. Holdfast only."},
+    {"restore-old-users", at<&C::restore_old_users>, "false", "", built, Group::backup, "",
+     "Let --restore-from-backup take the users and roles of the restore point instead of the latest. Holdfast only."},
     {"max-cluster-version", at<&C::max_cluster_version>, "", "", built, Group::clustering, "",
      "Keep the cluster version from rising above X.Y, so that you can roll members back to that etcd release. Holdfast "
      "only."},

@@ -98,7 +98,7 @@ std::optional<member::BackupParts> MemberBackup::parts() {
 std::optional<member::RestoreSource> MemberBackup::restore_source() {
   if (restore_store_ == nullptr) return std::nullopt;
   return member::RestoreSource{*restore_store_, restore_keys_, config_.restore_from_backup,
-                               !config_.restore_source.empty()};
+                               !config_.restore_source.empty(), config_.restore_old_users};
 }
 
 void MemberBackup::cancel_restore() {

@@ -206,6 +206,13 @@ TEST_F(Uploading, ARestoredClusterHasTheLatestUsersOrIsRefused) {
   ASSERT_EQ(repository().manifest.timelines.size(), 2);
   EXPECT_EQ(restored_users({}), "3: Authentication is disabled.");
 
+  const auto newer = backend::make_memory_engine(std::make_shared<backend::MemoryImage>());
+  const auto at = [](char revision) {
+    return recovery::UserRecords{{{{backend::Bucket::auth, "authRevision"}, std::string(7, '\0') + revision}}};
+  };
+  ASSERT_TRUE(recovery::replace_users(*newer, at(5)).ok());
+  EXPECT_THAT(message(recovery::replace_users(*newer, at(4)).status()), HasSubstr("are older"));
+
   for (const ObjectInfo& snapshot : latest().snapshots) ASSERT_TRUE(store.remove({snapshot.name}).ok());
   EXPECT_THAT(restored_users({.revision = Revision(2)}), HasSubstr("with --old-users"));
   EXPECT_EQ(restored_users({.revision = Revision(1)}), "1: Authentication is disabled.") << "nobody can be revived";
