@@ -99,6 +99,8 @@ absl::Status set_as_text(const YAML::Node& node, const ServerFlag& flag, ServerC
   return absl::OkStatus();
 }
 
+bool is_blank(const YAML::Node& node) { return node.IsNull() || (node.IsScalar() && node.Scalar().empty()); }
+
 bool is_integer(const YAML::Node& node) { return is_plain(node) && parse_go_int(integer_text(node.Scalar())).ok(); }
 
 // True if the flag takes a size or a duration, and the value isn't a plain number.
@@ -328,7 +330,9 @@ class FileReader {
     const std::string path = prefix + entry.key;
     if (const ServerFlag* flag = flag_at(path)) {
       RETURN_IF_ERROR(set_from_node(*flag, entry.value, config_));
-      config_.explicitly_set.emplace(flag->name);
+      // etcd's sample file has an empty `cors`, which must not count as its default, "*".
+      const bool has_default_list = flag->name == "cors" || flag->name == "host-whitelist";
+      if (!has_default_list || !is_blank(entry.value)) config_.explicitly_set.emplace(flag->name);
       config_.file_lines.emplace(flag->name, line_);
       return absl::OkStatus();
     }
@@ -352,7 +356,7 @@ class FileReader {
     // A missing space or quote turns a part of the password into a key.
     const std::string path = abbreviate(prefix + (prefix.ends_with("/auth/") ? "(secret)" : entry.key), kKeyBytesMax);
     const ServerFlag* meant = suggest_flag(entry.key);
-    const bool is_empty = entry.value.IsNull() || (entry.value.IsScalar() && entry.value.Scalar().empty());
+    const bool is_empty = is_blank(entry.value);
     // A misspelling in a TLS section doesn't belong in the other one.
     const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !is_empty &&
                               (meant->name == entry.key || (is_security_flag(*meant) && !is_tls_section(prefix)));
@@ -369,7 +373,7 @@ class FileReader {
         return invalid_argument(fmt::format("unknown key `{}`; did you mean `{}`?", path, section));
     located_ = is_empty ? "" : location_flag_like(entry.key);
     ASSIGN_OR_RETURN(const bool is_template, search_unknown(entry.written, entry.value, path, 0));
-    if (!is_template && !is_empty && meant != nullptr && meant->file_key.empty()) return misplaced(path, *meant);
+    if (!is_template && !is_empty && meant != nullptr && meant->group == Group::backup) return misplaced(path, *meant);
     if (!is_template || (nearest != nullptr && entry.value.IsScalar())) {
       warn("unknown key in the configuration file", path, hint);
       notices_.back().meant = located_;

@@ -46,14 +46,18 @@ absl::Status check_data_location(ProcessEnvironment& process, const ServerConfig
   const std::string member = config.data_dir + "/member";
   const std::string wal = config.wal_dir.empty() ? member + "/wal" : config.wal_dir;
   const bool has_default_directory = config.data_dir == config.name + ".etcd";
-  for (const Notice& notice : notices) {
+  for (const Notice& notice : std::vector(notices)) {
     const bool is_wal = notice.meant == "wal-dir";
     const bool is_unset =
         is_wal ? config.wal_dir.empty() : has_default_directory && (notice.meant != "name" || config.name == "default");
-    if (!notice.meant.empty() && is_unset && is_missing(is_wal ? wal : member))
+    if (notice.meant.empty() || !is_unset) continue;
+    const std::string directory = go_quote(is_wal ? wal : config.data_dir);
+    if (is_missing(is_wal ? wal : member))
       return invalid_argument(
           fmt::format("ignoring {} would start an empty store in {}; set {}, or remove that setting", notice.ignored,
-                      go_quote(is_wal ? wal : config.data_dir), notice.meant));
+                      directory, notice.meant));
+    notices.push_back(
+        {LogLevel::warn, fmt::format("the data is in {}; move it before you set {}", directory, notice.meant), {}});
   }
   for (const std::string_view flag : {"data-dir", "wal-dir", "name", "initial-cluster-token", "backup-url"}) {
     const std::string value = value_text(*find_flag(flag), config);

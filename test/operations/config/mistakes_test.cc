@@ -84,7 +84,6 @@ TEST(Mistakes, AreRefusedWithTheirCause) {
                                     {"auto-compaction-mode: revision\nauto-compaction-retention: 1h", "is a duration"},
                                     {"name: a\nbackup-url:/mnt\n", "line 2: expected `key: value`"},
                                     {"name: a\ndata-dir=/mnt\n", "line 2: expected `key: value`"},
-                                    {"data_dir: /d", "write `data-dir`"},
                                     {"backupUrl: /d", "write `backup-url`"}})
     EXPECT_THAT(with_file(text).outcome().error, HasSubstr(cause)) << text;
   EXPECT_THAT(with_file("backend-batch-interval: 100").output(), HasSubstr("only 100ns"));
@@ -92,15 +91,22 @@ TEST(Mistakes, AreRefusedWithTheirCause) {
   EXPECT_EQ(with_file("data_dir: &d /d\ndata-dir: *d").outcome().config.data_dir, "/d");
 }
 
+TEST(Mistakes, AnEmptyListAdmitsNoBrowser) {
+  const auto given = with_file("cors:\nhost-whitelist: ''").outcome().config.explicitly_set;
+  EXPECT_FALSE(given.contains("cors") || given.contains("host-whitelist"));
+}
+
 TEST(Mistakes, NeverStartAnEmptyStore) {
-  for (Start start :
-       {with_file("data-dri: /d"), with_file("data-directory: /d"), with_file("etcd: {dataDir: /d}"),
-        with_file("wal-directory: /d"), with_file("nmae: m1"), Start{.variables = {{"ETCD_DATADIR", "/d"}}},
-        Start{.variables = {{"HOLDFAST_DATA_PATH", "/d"}}}, Start{{"--config-file=f", "--data-dir=/d"}}}) {
+  for (Start start : {with_file("data_dir: /d"), with_file("data-dri: /d"), with_file("data-directory: /d"),
+                      with_file("etcd: {dataDir: /d}"), with_file("wal-directory: /d"), with_file("nmae: m1"),
+                      Start{.variables = {{"ETCD_DATADIR", "/d"}}}, Start{.variables = {{"HOLDFAST_DATA_PATH", "/d"}}},
+                      Start{{"--config-file=f", "--data-dir=/d"}}}) {
     EXPECT_THAT(start.outcome().error, HasSubstr("would start an empty store")) << start.output();
     start.existing = "default.etcd/member/wal";
     EXPECT_EQ(start.outcome().error, "");
+    EXPECT_THAT(start.output(), HasSubstr("move it before"));
   }
+  EXPECT_THAT(with_file("log_level: info").output(), HasSubstr("did you mean"));
   EXPECT_EQ((Start{{"--data-dir=/d"}, {{"ETCD_DATA_PATH", "/d"}, {"ETCD_SSL_DIR", "/s"}}}.outcome().error), "");
   for (const auto& [path, cause] : {std::pair("/d\r", "carriage return"),
                                     {"/d ", "white space"},
