@@ -324,7 +324,7 @@ class TopScreen {
   void read_prefix() {
     if (path_.empty()) return;
     std::string prefix;  // "(other)" and "(no prefix)" open all keys
-    if (path_.back().ends_with('/')) prefix = path_.back();
+    if (path_.back().ends_with('/')) prefix = parse_printed(path_.back());
     const auto usage =
         session_.client().call(utl::DuOptions{1, 1000, 0}.request(prefix), session_.short_call(frame_.endpoint));
     prefix_error_ = usage.status();

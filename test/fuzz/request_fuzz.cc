@@ -7,11 +7,11 @@
 #include <string_view>
 
 #include "api/checks.h"
-#include "api/txn_meaning.h"
 #include "api/entry_references.h"
 #include "api/go_protobuf.h"
 #include "api/raft_request.h"
 #include "api/request_views.h"
+#include "api/txn_meaning.h"
 #include "base/check.h"
 #include "membership/v2_store.h"
 #include "monitor/traffic.h"

@@ -50,6 +50,11 @@ class Watcher {
   void request_progress();
 
   bool empty() const { return watches_.empty(); }
+  // True while a server is known to have this watch.
+  bool is_created(uint64_t number) const {
+    const auto found = watches_.find(number);
+    return found != watches_.end() && found->second.server_id >= 0;
+  }
 
  private:
   class StreamEvents;

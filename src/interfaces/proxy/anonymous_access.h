@@ -1,5 +1,5 @@
 // AnonymousAccess tells without a round trip whether clients may read without a token. It keeps a watcher at the cluster,
-// which a member cancels when authentication is enabled. Must be owned by a shared_ptr, and be closed before its release.
+// which a member ends when authentication is enabled. Must be owned by a shared_ptr, and be closed before its release.
 #pragma once
 
 #include <memory>
@@ -16,24 +16,23 @@ class AnonymousAccess final : public client::Watcher::Listener, public std::enab
 
   // If it returns false, the answer is unknown. It then creates the watcher, for later calls.
   bool is_confirmed() {
-    if (!watcher_.empty()) return is_confirmed_;
+    if (!watcher_.empty()) return watcher_.is_created(watch_);
     pb::WatchCreateRequest request;
     request.set_key(key_);
     request.add_filters(pb::WatchCreateRequest::NOPUT);
     request.add_filters(pb::WatchCreateRequest::NODELETE);
     watch_ = watcher_.add(std::move(request), shared_from_this());
-    return is_confirmed_ = false;
+    return false;
   }
   void close() { watcher_.remove(watch_); }
 
  private:
-  void on_response(pb::WatchResponse response) override { is_confirmed_ = !response.canceled(); }
+  void on_response(pb::WatchResponse) override {}
   void on_end(const absl::Status&) override {}
 
   const std::string key_;
   client::Watcher watcher_;
   uint64_t watch_ = 0;
-  bool is_confirmed_ = false;
 };
 
 }  // namespace holdfast::proxy

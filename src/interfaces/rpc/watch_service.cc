@@ -71,11 +71,14 @@ void WatchRequests::on_auth_change(const watch::AuthChange& change) {
   const auth::AuthState& state = *change.after;
   const auto& before = change.before->users.find(user_);
   const auto& after = state.users.find(user_);
-  // A new password revokes the user's tokens. Clients that know it log in, and resume without a gap.
-  if (before != nullptr && after != nullptr && parts_.certificate_user.empty() &&
-      before->user().password != after->user().password) {
+  // Clients that have the password log in, and resume without a gap. Others are then told why they are refused.
+  const bool has_new_password = before != nullptr && after != nullptr && parts_.certificate_user.empty() &&
+                                before->user().password != after->user().password;
+  if (has_new_password || (state.enabled && user_.empty())) {
     parts_.hub->drop_watchers(*stream_);
-    return parts_.end(absl::UnavailableError("holdfast: the user's password has changed; log in again"));
+    return parts_.end(absl::UnavailableError(has_new_password
+                                                 ? "holdfast: the user's password has changed; log in again"
+                                                 : "holdfast: authentication was enabled; log in"));
   }
   if (!state.enabled || (change.before->enabled && before == after)) return;
   const auth::Caller caller{user_, state.revision};

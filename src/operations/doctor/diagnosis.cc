@@ -460,8 +460,8 @@ class ClusterChecks {
           : days <= kCertificateDaysCritical ? Severity::critical
                                              : Severity::warning,
           "certificate-expires", fmt::format("The certificate in --{} of {} {}.", flag, member.name(), when),
-          flag.starts_with("peer-") ? "With an expired certificate, the members can't connect to each other."
-                                    : "With an expired certificate, clients can't connect.",
+          flag.starts_with("peer-") ? "When it expires, the members lose their connections to each other."
+                                    : "When it expires, clients lose their connections.",
           "Renew the certificate (with kubeadm: `kubeadm certs renew all`). Holdfast reloads it without a restart.");
     }
   }

@@ -303,6 +303,9 @@ absl::Status UndoOptions::check() const {
     return invalid_argument("undo needs either --namespace, or any of --exact-key, --prefix and --pattern");
   if (std::ranges::contains(selection.keys, "") || std::ranges::contains(selection.patterns, ""))
     return invalid_argument("a key or a pattern can't be empty; --prefix= selects all keys");
+  if (deletes_new && yes && std::ranges::contains(selection.prefixes, ""))  // an unset variable looks the same
+    return invalid_argument(
+        "an empty --prefix selects all keys, so with --delete-new it must be confirmed without --yes");
   if (deletes_new && only_deleted) return invalid_argument("specify either --delete-new or --only-deleted");
   if (!name_space.empty() && (deletes_new || detaches))
     return invalid_argument("--namespace can't be combined with --delete-new or --detach-leases");

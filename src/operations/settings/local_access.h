@@ -11,7 +11,7 @@
 
 namespace holdfast::settings {
 
-class LocalAccess final : private http::HttpHandler {
+class LocalAccess {
  public:
   // An empty `group` admits everyone. `methods` has the gRPC methods to refuse, and `probes` serves the health checks of
   // refused accounts. Either may be null. `probes` must outlive this object, and this object the listeners.
@@ -21,13 +21,22 @@ class LocalAccess final : private http::HttpHandler {
   net::ChooseProtocol guard(net::ChooseProtocol choose);
 
  private:
-  bool admits(int socket) const;
-  void handle(http::HttpExchangeRef exchange) override;
+  // Responds to every request with one error.
+  class Refusal final : private http::HttpHandler {
+   public:
+    Refusal(std::string_view text, const grpc::GrpcServer* methods, http::HttpHandler* probes);
+    net::ChooseProtocol choose();
+
+   private:
+    void handle(http::HttpExchangeRef exchange) override;
+
+    const absl::Status status_;
+    grpc::GrpcServer server_;
+    http::HttpHandler* const probes_;
+  };
 
   const std::string group_;
-  const absl::Status refusal_;
-  grpc::GrpcServer refusing_server_;
-  http::HttpHandler* const probes_;
+  Refusal of_others_, of_unknown_;
 };
 
 }  // namespace holdfast::settings

@@ -88,7 +88,7 @@ struct Lessor::Lease {
   // are much more frequent than expiries.
   env::Instant due = kForever;
   uint32_t place = kNotQueued;
-  bool is_expired = false;  // expired() has returned it; another thread's `now` may still be earlier
+  bool is_expired = false;         // expired() has returned it; another thread's `now` may still be earlier
   bool awaits_checkpoint = false;  // checkpoints_due() has returned it, so a renewal must follow that in the log
   absl::btree_set<Item*, ByKey> items;
 
@@ -406,7 +406,8 @@ Lessor::Renewal Lessor::renew(LeaseId id, env::Instant now) {
   if (lease == nullptr) return {.outcome = RenewOutcome::not_found};
   if ((lease->is_expired || lease->expiry <= now) && !mutant("lease.renewed_after_its_end"))
     return {.outcome = RenewOutcome::expired};
-  if (options_.checkpoints && (lease->remaining_ttl > 0 || lease->awaits_checkpoint)) return {.outcome = RenewOutcome::checkpointed};
+  if (options_.checkpoints && (lease->remaining_ttl > 0 || lease->awaits_checkpoint))
+    return {.outcome = RenewOutcome::checkpointed};
   refresh(*lease, env::Duration(0), now);
   return {.outcome = RenewOutcome::renewed, .ttl = lease->ttl};
 }

@@ -297,12 +297,13 @@ TEST_F(WatchAccessTest, RevocationAfterManyChangesOrInASnapshot) {
   EXPECT_EQ(settle(), Lines{"denied 1"});
 }
 
-TEST_F(WatchAccessTest, EnablingAuthEndsAnonymousWatchers) {
+TEST_F(WatchAccessTest, EnablingAuthAsksAnonymousWatchersToLogIn) {
   connect();
   start_watch("a");
   ASSERT_TRUE(users.enable().ok());
   w.put("a", "secret");
-  EXPECT_EQ(settle(), Lines{"denied 0"});
+  EXPECT_EQ(settle(), Lines{});
+  EXPECT_TRUE(absl::IsUnavailable(ended));
 }
 
 TEST_F(WatchAccessTest, CertificateOutlastsEnablingAuthAndANewPassword) {

@@ -67,7 +67,7 @@ app.kubernetes.io/component: {{ toYaml . }}
 {{- end }}
 {{- end }}
 
-{{/* Takes (list $ SECRET). Returns "true" or nothing. The clients of an existing release, and a parent chart, already have a URL. */}}
+{{/* Takes (list $ SECRET). Returns "true" or nothing. The clients of an existing release or volume, and a parent chart, already have a URL. */}}
 {{- define "holdfast.defaultsToClientTLS" -}}
 {{- $root := first . }}
 {{- $release := $root.Release }}
@@ -76,7 +76,8 @@ app.kubernetes.io/component: {{ toYaml . }}
 {{- else }}
   {{- $first := lookup "v1" "Secret" $release.Namespace (printf "sh.helm.release.v1.%s.v1" $release.Name) }}
   {{- $isNew := or $release.IsInstall (and (eq $release.Revision 2) (eq (dig "metadata" "labels" "status" "" $first) "failed")) }}
-  {{- if or (lookup "v1" "Secret" $release.Namespace (last $)) (and $isNew $root.Values.auth.rbac.create (not (include "holdfast.valuePrefix" $root))) }}true{{ end }}
+  {{- $hasData := lookup "v1" "PersistentVolumeClaim" $release.Namespace (printf "data-%s-0" (include "holdfast.fullname" $root)) }}
+  {{- if or (lookup "v1" "Secret" $release.Namespace (last $)) (and $isNew (not $hasData) $root.Values.auth.rbac.create (not (include "holdfast.valuePrefix" $root))) }}true{{ end }}
 {{- end }}
 {{- end }}
 
