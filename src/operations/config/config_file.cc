@@ -99,7 +99,7 @@ absl::Status set_as_text(const YAML::Node& node, const ServerFlag& flag, ServerC
   return absl::OkStatus();
 }
 
-bool is_blank(const YAML::Node& node) { return node.IsNull() || (node.IsScalar() && node.Scalar().empty()); }
+bool has_no_value(const YAML::Node& node) { return node.IsNull() || (node.IsScalar() && node.Scalar().empty()); }
 
 bool is_integer(const YAML::Node& node) { return is_plain(node) && parse_go_int(integer_text(node.Scalar())).ok(); }
 
@@ -332,7 +332,7 @@ class FileReader {
       RETURN_IF_ERROR(set_from_node(*flag, entry.value, config_));
       // etcd's sample file has an empty `cors`, which must not count as its default, "*".
       const bool has_default_list = flag->name == "cors" || flag->name == "host-whitelist";
-      if (!has_default_list || !is_blank(entry.value)) config_.explicitly_set.emplace(flag->name);
+      if (!has_default_list || !has_no_value(entry.value)) config_.explicitly_set.emplace(flag->name);
       config_.file_lines.emplace(flag->name, line_);
       return absl::OkStatus();
     }
@@ -356,7 +356,7 @@ class FileReader {
     // A missing space or quote turns a part of the password into a key.
     const std::string path = abbreviate(prefix + (prefix.ends_with("/auth/") ? "(secret)" : entry.key), kKeyBytesMax);
     const ServerFlag* meant = suggest_flag(entry.key);
-    const bool is_empty = is_blank(entry.value);
+    const bool is_empty = has_no_value(entry.value);
     // A misspelling in a TLS section doesn't belong in the other one.
     const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !is_empty &&
                               (meant->name == entry.key || (is_security_flag(*meant) && !is_tls_section(prefix)));

@@ -20,7 +20,8 @@ class TrustStore {
     X509_STORE_CTX* const context = X509_STORE_CTX_new();
     X509_STORE_CTX_init(context, store_.get(), leaf, stack);
     if (use == CertificateUse::server) allow_signing(leaf);
-    const int code = verify_chain(leaf, stack, context, use);
+    int64_t expiry = 0;
+    const int code = verify_chain(leaf, stack, context, use, expiry);
     X509_STORE_CTX_free(context);
     sk_X509_free(stack);
     return code;
