@@ -79,8 +79,6 @@ class Compactor::Step final : public ChecksumVisitor {
     if (!is_removed) ++(id.revision.main == job_.at ? progress.kept_at : progress.kept_before);
     if (is_removed || (id.revision.main == job_.at && mutant_deletes(id))) side.erased.push_back(id);
     if (progress.hash.includes(id, !is_removed, false)) progress.hash.add(checksum);
-    if (progress.kept_before + progress.kept_at == 0 && progress.hash.includes(id, false, true))
-      progress.hash_if_nothing_kept.add(checksum);
     progress.position = {id.revision.main, id.revision.sub + 1};
     is_full = !has_space_after(checksum.bytes, is_removed, was_read);
     return !is_full;
@@ -292,7 +290,7 @@ void Compactor::compact_index() {
 void Compactor::begin_walk() {
   std::ranges::sort(removed_);
   const RevisionHash hash(jobs_.front()->previous, jobs_.front()->at);
-  progress_ = {hash, hash};
+  progress_ = {hash};
   step_began_ = core_.environment.background.now();
   core_.post_step(&Compactor::walk);
 }
@@ -337,9 +335,13 @@ void Compactor::walk() {
   });
 }
 
+int64_t Compactor::keys_at(int64_t revision) const {
+  return core_.counter.count({}, kNoEnd, revision, revision, nullptr).value_or(0);
+}
+
 // Each record that stays from before the compaction's revision belongs to a key that is alive at that revision.
 bool Compactor::agrees_with_index() const {
-  const int64_t at = jobs_.front()->at, alive = core_.counter.count({}, kNoEnd, at, at, nullptr).value_or(0);
+  const int64_t alive = keys_at(jobs_.front()->at);
   return alive >= progress_.kept_before && alive <= progress_.kept_before + progress_.kept_at;
 }
 
@@ -356,8 +358,7 @@ void Compactor::finish() {
   jobs_.pop_front();
   running_ = false;
   core_.finished.store(job->at, std::memory_order_release);
-  const bool has_keys = progress_.kept_before + progress_.kept_at > 0;
-  const uint32_t hash = (has_keys ? progress_.hash : progress_.hash_if_nothing_kept).value();
+  const uint32_t hash = progress_.hash.value();
   const env::Duration took = core_.environment.background.now() - began_;
   core_.metrics.db_compaction_total_ms.observe(milliseconds(took));
   core_.metrics.db_compaction_keys.add(static_cast<double>(deleted_));
@@ -371,7 +372,8 @@ void Compactor::finish() {
                               {"current-db-size-in-use-bytes", core_.backend.size_in_use()}});
   if (job->hash == CompactionJob::Hash::whole) {
     // Without keys, it covers other records than the HashKV of a member that hasn't compacted yet.
-    if (has_keys) core_.add_hash({hash, Revision(job->previous), Revision(job->at)});
+    if (progress_.kept_before > 0 || keys_at(job->at) > 0)
+      core_.add_hash({hash, Revision(job->previous), Revision(job->at)});
   } else {
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }

@@ -73,7 +73,6 @@ class Compactor {
   // How far the deletions have come. A step that fails leaves it unchanged.
   struct Progress {
     RevisionHash hash{0, 0};
-    RevisionHash hash_if_nothing_kept{0, 0};
     RevisionPair position = {};
     size_t next_removed = 0;               // index in removed_
     int64_t kept_before = 0, kept_at = 0;  // records before and at the compaction's revision
@@ -84,6 +83,7 @@ class Compactor {
   bool waits_for_watchers(CompactionJob& job);
   void poll_watchers();
   void report_long_wait(env::Duration waited, std::string_view whom);
+  int64_t keys_at(int64_t revision) const;
   bool agrees_with_index() const;
   void turn_gate();
   void wait_for_readers();
