@@ -224,7 +224,8 @@ class ObserverSession final : public grpc::StreamSession {
  private:
   void read_next() {
     observer_->next(leader_, std::nullopt, [this](const absl::Status& status) {
-      if (!status.ok()) return call_->finish(to_wire(status));  // etcd ends the stream with OK (ELC-04)
+      if (is(status, EtcdError::too_many_requests)) return call_->finish(status);
+      if (!status.ok()) return call_->finish(from_library(status));  // etcd ends the stream with OK (ELC-04)
       epb::LeaderResponse response;
       *response.mutable_header() = leader_.header();
       *response.mutable_kv() = std::move(*leader_.mutable_kvs(0));

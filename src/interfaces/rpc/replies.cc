@@ -111,7 +111,7 @@ absl::Status to_wire(absl::Status status) {
       // grpc-go's own errors, such as that for a response that is too large, keep their codes too.
       if (is_in_table(status) || message(status).starts_with("grpc: ")) return status;
       if (limits::is_quota_refusal(status)) return status;
-      if (absl::IsUnavailable(status) && message(status).starts_with("holdfast: ")) return status;
+      if (message(status).starts_with("holdfast: ")) return status;
       return make_status(absl::StatusCode::kUnknown, message(status));
   }
 }

@@ -23,7 +23,7 @@ absl::Status malformed_request(std::string_view why = kMalformed);
 absl::Status malformed_stream_message(std::string_view why = kMalformed);
 
 // Converts an error to the one that the client gets. Errors that aren't etcd's gRPC errors become Unknown with their
-// text (GEN-12).
+// text (GEN-12), unless it begins with "holdfast: ".
 absl::Status to_wire(absl::Status status);
 
 // Parses a message. Allows deeper nesting than protobuf's default: enough for the deepest transaction that

@@ -28,18 +28,17 @@ absl::Status check_auth_change(const auth::AuthStore& store, const auth::Caller&
     const auto& user = state->users.find(api::parse_as<etcdserverpb::AuthUserChangePasswordRequest>(request).name());
     if (user == nullptr || !user->user().no_password || !store.require_admin(caller).ok()) return absl::OkStatus();
     return failed_precondition(
-        "etcdserver: this user was added without a password, and can't get one; delete the user and add it again");
+        "holdfast: this user was added without a password, and can't get one; delete the user and add it again");
   }
   const auto grant = api::parse_as<etcdserverpb::AuthRoleGrantPermissionRequest>(request);
   if (!authpb::Permission::Type_IsValid(grant.perm().permtype()))
-    return invalid_argument("etcdserver: unknown permission type");
+    return invalid_argument("holdfast: unknown permission type");
   const auto& role = state->roles.find(grant.name());
   if (role == nullptr || !leaves_more_access(role->role(), grant.perm()) || !store.require_admin(caller).ok())
     return absl::OkStatus();
   return failed_precondition(
-      "etcdserver: the role would keep its current permission for this range, because another one begins at the same "
-      "key; "
-      "revoke the current permission first");
+      "holdfast: the role would keep its current permission for this range, because another one begins at the same "
+      "key; revoke the current permission first");
 }
 
 }  // namespace holdfast::server

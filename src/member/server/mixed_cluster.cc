@@ -127,7 +127,7 @@ absl::Status MixedClusterCheck::check_compaction(Revision revision) const {
       !store->recreates_key_at(revision))
     return absl::OkStatus();
   return failed_precondition(
-      fmt::format("etcdserver: revision {} deletes a key and puts it again, and etcd members would "
+      fmt::format("holdfast: revision {} deletes a key and puts it again, and etcd members would "
                   "lose that key; compact at another revision",
                   revision.value));
 }

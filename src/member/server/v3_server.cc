@@ -141,7 +141,7 @@ void V3Server::compact(const api::CallContext& context, const pb::CompactionRequ
     barrier.on_done(executor, [this, &executor, finish = std::move(finish), result = std::move(result)]() mutable {
       if (result->status.ok() && !result->compaction->is_finished())
         return fail(finish, absl::UnavailableError(
-                                "etcdserver: the revision is compacted, but a snapshot or a shutdown has interrupted "
+                                "holdfast: the revision is compacted, but a snapshot or a shutdown has interrupted "
                                 "the deletion; repeat the request to wait for it"));
       parts_.operations.commit_backend(executor, [finish = std::move(finish), result = std::move(result)](
                                                      const absl::Status&) mutable { finish(std::move(result)); });

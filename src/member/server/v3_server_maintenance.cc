@@ -95,7 +95,7 @@ void V3Server::alarm(const api::CallContext& context, const pb::AlarmRequest& re
   const apply::Alarm named{MemberId(request.memberid()), static_cast<apply::AlarmType>(request.alarm())};
   if (!pb::AlarmRequest::AlarmAction_IsValid(request.action()) ||
       (!pb::AlarmType_IsValid(request.alarm()) && !std::ranges::contains(parts_.member.alarms(), named)))
-    return done(invalid_argument("etcdserver: unknown alarm action or type"));
+    return done(invalid_argument("holdfast: unknown alarm action or type"));
   if (request.action() == pb::AlarmRequest::GET && !parts_.permissions.require_user(context.caller).ok())
     return list_alarms_locally(context, request, std::move(done));
   // A client can name any member and type.

@@ -18,7 +18,7 @@ namespace pb = etcdserverpb;
 // etcd takes an unknown result for true, and an operand of another target for zero.
 absl::Status check_operand(const pb::Compare& compare) {
   if (!pb::Compare::CompareResult_IsValid(compare.result()) || !pb::Compare::CompareTarget_IsValid(compare.target()))
-    return invalid_argument("etcdserver: a compare has an unknown target or result");
+    return invalid_argument("holdfast: a compare has an unknown target or result");
   const auto is_dropped = [&](bool is_set, pb::Compare::CompareTarget target) {
     return is_set && compare.target() != target;
   };
@@ -26,7 +26,7 @@ absl::Status check_operand(const pb::Compare& compare) {
       is_dropped(compare.create_revision() != 0, pb::Compare::CREATE) ||
       is_dropped(compare.mod_revision() != 0, pb::Compare::MOD) ||
       is_dropped(!compare.value().empty(), pb::Compare::VALUE) || is_dropped(compare.lease() != 0, pb::Compare::LEASE))
-    return invalid_argument("etcdserver: the operand of a compare doesn't belong to its target, which is " +
+    return invalid_argument("holdfast: the operand of a compare doesn't belong to its target, which is " +
                             pb::Compare::CompareTarget_Name(compare.target()));
   return absl::OkStatus();
 }
