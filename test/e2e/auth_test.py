@@ -67,8 +67,11 @@ class AuthBesideEtcd(unittest.TestCase):
 
     def both(self, method, request, user=None):
         """Sends the request to both servers, as `user` if it is logged in."""
-        responses = [client.answer(method, request, [("token", token)] if token else None)
-                   for client, token in zip(self.clients, self.tokens.get(user, (None, None)))]
+        responses = []
+        for client, token in zip(self.clients, self.tokens.get(user, (None, None)), strict=True):
+            responses.append(client.answer(method, request, [("token", token)] if token else None))
+            if "holdfast: the role would keep" in responses[0]:  # an intended difference (AUT-15)
+                return responses[0]
         self.assertEqual(*responses, f"{method} {request} of {user}")
         if method in ("UserDelete", "UserChangePassword") and request.name in self.tokens:
             # The tokens may be invalid now. We report that before errors in the request, etcd after them.

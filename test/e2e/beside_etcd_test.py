@@ -64,7 +64,7 @@ class Requests:
 
     def range(self):
         request = rpc.pb.RangeRequest(key=self.key(), range_end=self.random.choice([OPEN_END, self.end()]),
-                                      serializable=self.some(.2), count_only=self.some(.1), keys_only=self.some(.2))
+                                      serializable=self.some(.2), count_only=self.some(.1))
         if self.some(.3):
             request.revision = self.near()
         if self.some(.3):

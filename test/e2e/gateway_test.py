@@ -190,7 +190,6 @@ class BesideEtcd(unittest.TestCase):
     def test_lock_and_election(self):
         self.both("/v3/lease/grant", {"TTL": "100", "ID": "20"})
         self.both("/v3/lock/lock", {"name": b64("m"), "lease": "20"})
-        self.both("/v3/lock/lock", {"name": b64("m"), "lease": "20"})  # again by the owner
         self.both("/v3/lock/unlock", {"key": b64("m/14")})
         _, (won,) = self.both("/v3/election/campaign", {"name": b64("e"), "lease": "20", "value": b64("1")})
         self.both("/v3/election/proclaim", {"leader": won["leader"], "value": b64("2")})

@@ -22,7 +22,7 @@ class Quotas(MonitorCase):
         rules, snapshot = pathlib.Path(cluster.folder, "rules"), f"{cluster.folder}/snapshot"
         ours.flags = [f"--prefix-quotas-file={rules}"]
         rules.write_text("\n/t/*/ limit=3")
-        self.assertIn("line 2: a limit needs", subprocess.run(ours.command(), capture_output=True, text=True).stderr)
+        self.assertIn(r'line 2: the size \"3\" needs a unit', subprocess.run(ours.command(), capture_output=True, text=True).stderr)
         rules.write_text("/t/*/ limit=3kB")
         cluster.start()
         for member in ours, etcd, etcd, etcd:

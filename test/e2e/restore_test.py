@@ -190,14 +190,18 @@ class Restore(unittest.TestCase):
     # The compacted revision has changed a key twice, and no key is left (docs/decisions/0084).
     @unittest.skipUnless(ETCD, harness.NO_ETCD)
     def test_hash_of_a_store_without_live_keys(self):
+        cluster = Cluster(ETCD, harness.HOLDFAST)
+        self.addCleanup(cluster.close)
+        cluster.start()
+        etcd = cluster.members[0]
+        etcd.etcdctl("txn", stdin="\nput k v\ndel --from-key a\n\n\n")  # Holdfast would refuse it (TXN-04)
+        etcd.etcdctl("compaction", "--physical", "2")
         hashes = []
-        for binary in ETCD, harness.HOLDFAST:
-            server = harness.Server(binary).start()
-            self.addCleanup(server.close)
-            server.etcdctl("txn", stdin="\nput k v\ndel --from-key a\n\n\n")
-            for command in ["compaction", "--physical", "2"], ["put", "z", "v"], ["del", "z"]:
-                server.etcdctl(*command)
-            path = os.path.join(server.folder, "snapshot")
+        for command in ["put", "z", "v"], ["del", "z"]:
+            etcd.etcdctl(*command)
+        for server in cluster.members:
+            server.etcdctl("get", "z")
+            path = os.path.join(cluster.folder, "snapshot")
             server.etcdctl("snapshot", "save", path)
             hashes += [server.json("endpoint", "hashkv")[0]["HashKV"]["hash"],
                        json.loads(run(UTL, "hashkv", path, "-w", "json").stdout)["hash"]]

@@ -253,7 +253,7 @@ TEST(MemberErrors, EntryAboveTheQuotaRaisesTheAlarmBeforeTheResponse) {
   world.member->proposer().propose(world.context(), api::Command::put, request.SerializeAsString(),
                                    [&](std::unique_ptr<apply::Result> result) { status = result->status; });
   ASSERT_TRUE(world.run_until([&] { return status.has_value(); }));
-  EXPECT_EQ(status, error(EtcdError::no_space));
+  EXPECT_EQ(status, absl::OkStatus());  // it is stored (PUT-14)
   EXPECT_EQ(world.member->info().alarms().size(), 1u);
 }
 

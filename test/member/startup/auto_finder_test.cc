@@ -221,7 +221,7 @@ TEST_F(AutoFinderTest, AListCountsWhenItHasBeenReadTwice) {
   cluster::DesiredMembers wanted(config, log);
   for (const auto& [written, size] : {std::pair(text, 0u),
                                       {text, 1u},
-                                      {"a=http://a:1,\r\nb=http://b:1", 1u},
+                                      {"a=http://a:1,\nb=http://b:1", 1u},
                                       {"a=http://a:1 b=http://b:1", 2u},
                                       {"", 2u},
                                       {"", 2u},

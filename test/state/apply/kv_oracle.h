@@ -97,7 +97,6 @@ class KvOracle {
   int64_t seen() const { return store.current + (changes_ > 0 ? 1 : 0); }
 
   Response<etcdserverpb::RangeResponse> range_at(const etcdserverpb::RangeRequest& request, int64_t current) const {
-    using R = etcdserverpb::RangeRequest;
     if (request.revision() > current) return error(EtcdError::future_rev);
     const int64_t at = request.revision() <= 0 ? current : request.revision();
     if (at < store.compacted) return error(EtcdError::compacted);
@@ -107,11 +106,7 @@ class KvOracle {
     response.set_count(static_cast<int64_t>(pairs.size()));
     if (request.count_only()) return response;
 
-    const bool filtered = request.min_mod_revision() != 0 || request.max_mod_revision() != 0 ||
-                          request.min_create_revision() != 0 || request.max_create_revision() != 0;
     const size_t limit = request.limit() > 0 ? static_cast<size_t>(request.limit()) : pairs.size();
-    const bool cut_early = request.sort_order() == R::NONE && !filtered;
-    if (cut_early && pairs.size() > limit + 1) pairs.resize(limit + 1);
     std::erase_if(pairs, [&](const Pair& pair) {
       const int64_t mod = pair.mod_revision.value, create = pair.create_revision.value;
       return (request.max_mod_revision() != 0 && mod > request.max_mod_revision()) ||
@@ -125,9 +120,7 @@ class KvOracle {
     for (const Pair& pair : pairs) {
       mvccpb::KeyValue& kv = *response.add_kvs();
       fill(pair, kv);
-      if (!request.keys_only()) continue;
-      kv.clear_value();
-      if (request.sort_target() != R::VALUE) kv.clear_lease();
+      if (request.keys_only()) kv.clear_value();
     }
     return response;
   }

@@ -1,9 +1,10 @@
-// Generates random KV requests that pass api/checks.h. They use only a few keys, so that they affect each other.
+// Generates random KV requests that pass the checks in api/. They use only a few keys, so that they affect each other.
 #pragma once
 
 #include <string>
 
 #include "api/checks.h"
+#include "api/txn_meaning.h"
 #include "base/random.h"
 #include "raft_internal.pb.h"
 
@@ -138,7 +139,7 @@ class RandomRequests {
     do {
       txn.Clear();
       fill(txn, 2);
-    } while (!api::check_txn_request(txn, 128).ok());
+    } while (!api::check_txn_request(txn, 128).ok() || !api::check_txn_meaning(txn).ok());
   }
   void fill(etcdserverpb::LeaseGrantRequest& grant) {
     grant.set_id(lease());

@@ -266,7 +266,7 @@ TEST(IndexSnapshot, StartDoesNotReadTheValues) {
   world.open();
   world.run_ready();
   ASSERT_TRUE(world.compact(1500).ok());
-  const std::string keys = world.text("a", "z", {.kind = RangeKind::keys_only});
+  const std::string keys = world.text("a", "z", {.kind = RangeKind::indexed});
   const auto leases = world.leases.attached;
 
   backend::SideBatch corruption;
@@ -276,7 +276,7 @@ TEST(IndexSnapshot, StartDoesNotReadTheValues) {
   world.run_ready();
   world.close();
   ASSERT_NO_FATAL_FAILURE(world.open());
-  EXPECT_EQ(world.text("a", "z", {.kind = RangeKind::keys_only}), keys);
+  EXPECT_EQ(world.text("a", "z", {.kind = RangeKind::indexed}), keys);
   EXPECT_EQ(world.leases.attached, leases);
   world.close();
 }
