@@ -1,6 +1,7 @@
 #include "backup/cluster_restore.h"
 
 #include <algorithm>
+#include <ranges>
 
 #include "base/errors.h"
 #include "fmt/format.h"
@@ -27,12 +28,21 @@ absl::StatusOr<recovery::UserRecords> read_users_at_end(const BackupReader& read
   return recovery::read_users(*engine);
 }
 
-// The open timeline may have begun with an old snapshot, or empty. The wanted one has then seen more changes of users.
+// The name of the first timeline in its lineage, which may have been pruned.
+std::string_view root_of(const Catalog& catalog, const StoredTimeline& timeline) {
+  const Timeline* root = &timeline.info;
+  for (const StoredTimeline& each : catalog | std::views::reverse)  // a parent precedes its children
+    if (each.info.name == root->parent) root = &each.info;
+  return root->parent.empty() ? root->name : root->parent;
+}
+
+// An open timeline of another lineage may have begun with an old snapshot, or empty. The wanted one has then seen more
+// changes of users. Within a lineage, fewer changes mean that an operator has undone some.
 absl::StatusOr<recovery::UserRecords> read_latest_users(const BackupReader& reader, const RestoreWorkspace& place,
-                                                        const StoredTimeline& wanted, const StoredTimeline& newest) {
+                                                        const ClusterRestore& wanted, const StoredTimeline& newest) {
   ASSIGN_OR_RETURN(recovery::UserRecords latest, read_users_at_end(reader, place, newest));
-  if (&newest == &wanted) return latest;
-  absl::StatusOr<recovery::UserRecords> own = read_users_at_end(reader, place, wanted);
+  if (root_of(wanted.catalog, newest) == root_of(wanted.catalog, wanted.timeline)) return latest;
+  absl::StatusOr<recovery::UserRecords> own = read_users_at_end(reader, place, wanted.timeline);
   return own.ok() && own->revision() <= latest.revision() ? latest : own;
 }
 
@@ -66,7 +76,7 @@ absl::StatusOr<RestoredDatabase> restore_for_cluster(const BackupReader& reader,
   const bool replaces_users = wanted.users == Users::latest && !is_latest;
   absl::StatusOr<recovery::UserRecords> latest;
   if (replaces_users) {  // first, so that the disk never holds both databases
-    latest = read_latest_users(reader, place, wanted.timeline, newest);
+    latest = read_latest_users(reader, place, wanted, newest);
     if (!is_unusable(latest.status())) RETURN_IF_ERROR(latest.status());
     RETURN_IF_ERROR(place.clear());
   }

@@ -218,6 +218,20 @@ TEST_F(Uploading, ARestoredClusterHasTheLatestUsersOrIsRefused) {
   EXPECT_EQ(restored_users({.revision = Revision(1)}), "1: Authentication is disabled.") << "nobody can be revived";
 }
 
+TEST_F(Uploading, UsersThatARestoreHasUndoneStayUndone) {
+  w.options.retention = other.options.retention = {};
+  w.restart();
+  w.put();
+  for (const char* name : {"intruder", "accomplice"}) w.change_user(api::Command::auth_user_add, name);
+  w.run_for(10s);
+  start_restored();
+  other.run_for(50s);
+  other.change_user(api::Command::auth_user_add, "app");
+  other.run_for(10s);
+  ASSERT_EQ(latest().info.cause, "restore");
+  EXPECT_EQ(restored_users({.revision = Revision(1)}), R"(1: Authentication is disabled. Users: "app".)");
+}
+
 TEST_F(Uploading, ARestartDuringAnOutageKeepsTheLogButRefusesItsTimes) {
   w.options.retention = {};
   w.restart();
