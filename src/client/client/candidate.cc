@@ -54,12 +54,16 @@ Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, con
       key_(candidate_key(request_.name, request_.lease)),
       done_(std::move(done)),
       steps_(client, options) {
+  enter();
+}
+
+void Candidate::enter() {
   const pb::RequestOp oldest = op::get(first_created(request_.name + "/"));
-  const Txn enter = Txn()
+  const Txn entry = Txn()
                         .when(create_revision_of(key_) == 0)
                         .then(op::put(key_, request_.value, request_.lease), oldest)
                         .otherwise(op::get(key_));
-  steps_.call(enter.request(), [this](const absl::Status& status, pb::TxnResponse& response) {
+  steps_.call(entry.request(), [this](const absl::Status& status, pb::TxnResponse& response) {
     if (!status.ok()) return finish(status);
     has_entered_ = true;
     on_entered(response);
@@ -83,7 +87,10 @@ void Candidate::write_key_again() {
   *write.add_success() = op::get(first_created(request_.name + "/"));
   steps_.call(write, [this](const absl::Status& status, pb::TxnResponse& response) {
     if (!status.ok()) return withdraw(status);
-    response.succeeded() ? on_written(response) : lose();
+    if (response.succeeded()) return on_written(response);
+    if (written_at_ != 0) return lose();
+    revision_ = 0;  // the key was an abandoned attempt's, which has removed it
+    enter();
   });
 }
 

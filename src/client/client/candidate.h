@@ -64,6 +64,7 @@ class Candidate {
   absl::Status lost_error() const;
 
  private:
+  void enter();
   void on_entered(const pb::TxnResponse& response);
   void write_key_again();
   void on_written(const pb::TxnResponse& response);

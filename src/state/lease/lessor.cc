@@ -90,6 +90,7 @@ struct Lessor::Lease {
   uint32_t place = kNotQueued;
   bool is_expired = false;         // expired() has returned it; another thread's `now` may still be earlier
   bool awaits_checkpoint = false;  // checkpoints_due() has returned it, so a renewal must follow that in the log
+  bool awaits_reset = false;       // a renewal is clearing its checkpoint, so no other may follow that in the log
   absl::btree_set<Item*, ByKey> items;
 
   int64_t ttl_left() const { return remaining_ttl > 0 ? remaining_ttl : ttl; }
@@ -171,7 +172,7 @@ std::optional<LeaseRecord> Lessor::checkpoint(LeaseId id, int64_t remaining_ttl,
   if (lease == nullptr) return std::nullopt;
   // The current expiry stays until the next promotion or renewal.
   lease->remaining_ttl = remaining_ttl;
-  lease->awaits_checkpoint = false;
+  lease->awaits_checkpoint = lease->awaits_reset = false;
   if (primary_) schedule_checkpoint(*lease, now);
   return LeaseRecord{.id = id, .ttl = lease->ttl, .remaining_ttl = remaining_ttl};
 }
@@ -406,8 +407,10 @@ Lessor::Renewal Lessor::renew(LeaseId id, env::Instant now) {
   if (lease == nullptr) return {.outcome = RenewOutcome::not_found};
   if ((lease->is_expired || lease->expiry <= now) && !mutant("lease.renewed_after_its_end"))
     return {.outcome = RenewOutcome::expired};
-  if (options_.checkpoints && (lease->remaining_ttl > 0 || lease->awaits_checkpoint))
+  if (options_.checkpoints && (lease->remaining_ttl > 0 || lease->awaits_checkpoint)) {
+    lease->awaits_reset = true;
     return {.outcome = RenewOutcome::checkpointed};
+  }
   refresh(*lease, env::Duration(0), now);
   return {.outcome = RenewOutcome::renewed, .ttl = lease->ttl};
 }
@@ -453,7 +456,7 @@ std::vector<Checkpoint> Lessor::checkpoints_due(env::Instant now, size_t limit) 
     std::pop_heap(scheduled_.begin(), scheduled_.end(), kLater);
     scheduled_.pop_back();
     Lease* lease = find(id);
-    if (lease == nullptr || lease->expiry <= now) continue;
+    if (lease == nullptr || lease->expiry <= now || lease->awaits_reset) continue;
     const int64_t nanoseconds = (lease->expiry - now).count();
     const int64_t remaining = nanoseconds / 1'000'000'000 + (nanoseconds % 1'000'000'000 != 0);
     if (remaining >= lease->ttl) continue;

@@ -171,7 +171,7 @@ TEST(Lessor, Checkpoints) {  // LEA-15
   EXPECT_EQ(lessor.checkpoint(LeaseId(1), 3300, kStart + minutes(6)), (LeaseRecord{LeaseId(1), 3600, 3300}));
   EXPECT_FALSE(lessor.checkpoint(LeaseId(9), 1, kStart).has_value());
   EXPECT_EQ(lessor.renew(LeaseId(1), kStart + minutes(6)).outcome, Outcome::checkpointed);
-  EXPECT_EQ(lessor.checkpoints_due(kStart + minutes(11), 10).size(), 1u);
+  EXPECT_TRUE(lessor.checkpoints_due(kStart + minutes(11), 10).empty()) << "it would take the renewal back";
 
   // The next primary continues from the checkpoint.
   lessor.demote();
