@@ -87,6 +87,7 @@ TEST(KvSyntax, NoPartOfAScriptIsDropped) {
   for (const auto& [script, cause] :
        {std::pair(R"(mod("k") = "0"|||put k v||get k||)", "line 6 follows the third part"),
         {R"(mod("k") = "0"|||put k v|)", "line 4 would run only if"},
+        {R"(mod("k") = "0"|||put k v|||)", "line 4 would run only if"},
         {"||put k v||", "line 3 would run only if"},
         {R"(mod("k") = "0" && mod("j") = "0"||||)", "text follows the value"},
         {"|put k hello world|||", "at most 2 arguments"},
