@@ -7,6 +7,7 @@
 #include <deque>
 #include <future>
 
+#include "apps/holdfast/discovery_client.h"
 #include "apps/holdfast/peer_server.h"
 #include "apps/holdfast/process_resources.h"
 #include "apps/holdfast/profile_endpoints.h"

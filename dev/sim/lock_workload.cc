@@ -35,7 +35,7 @@ class LockWorkload::Contender {
   }
 
   // Repeats the request until it has taken effect.
-  void insist(const EncodedRequest& request, std::function<void(const std::string&)> done) {
+  void insist(const EncodedRequest& request, const std::function<void(const std::string&)>& done) {
     client_.call(request, {.timeout = kPauseMax}, [this, request, done](const absl::StatusOr<std::string>& response) {
       if (response.ok() || is(response.status(), EtcdError::lease_not_found)) return done(response.value_or(""));
       soon([this, request, done] { insist(request, done); });

@@ -4,8 +4,9 @@ import contextlib
 import pathlib
 import re
 
-import harness
 import pytest
+
+import harness
 import rpc
 from cluster_harness import Cluster
 

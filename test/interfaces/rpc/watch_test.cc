@@ -178,7 +178,7 @@ class WatchAccessTest : public WatchTest, public api::Watch, public watch::Watch
   using Lines = std::vector<std::string>;
 
   WatchAccessTest() {
-    users.on_change([this](auto before, auto after) { w.member.feed->publish({before, after}); });
+    users.on_change([this](const auto& before, const auto& after) { w.member.feed->publish({before, after}); });
     EXPECT_TRUE(users.add_user("root", "hash", false).ok() && users.grant_role("root", "root").ok());
     EXPECT_TRUE(users.add_user("ann", "hash", false).ok());
     for (const char* key : {"a", "b"}) {
