@@ -1,7 +1,7 @@
 // These functions convert protobuf messages to JSON and back, like etcd's gateway: protojson with proto field names,
 // without zero fields, ignoring unknown fields (GW-01). Unlike there, names may be in any case, and an unknown enum
-// name is an error. Uses reflection instead of protobuf's json_util, which accepts
-// what Go rejects (trailing commas, single quotes) and has other error texts.
+// name or field of a transaction is an error. Uses reflection instead of protobuf's json_util, which accepts what Go
+// rejects (trailing commas, single quotes) and has other error texts.
 #pragma once
 
 #include <optional>

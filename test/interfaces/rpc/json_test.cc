@@ -125,6 +125,7 @@ TEST(JsonMapping, NamesMayBeInAnyCase) {
   EXPECT_EQ(write(txn), R"({"compare":[{"result":"NOT_EQUAL","target":"MOD","key":"YQ==","mod_revision":"3"}]})");
   EXPECT_EQ(error_of<pb::TxnRequest>(R"({"compare":[],"Compare":[]})"),
             R"(proto: (line 1:15): duplicate field "Compare")");
+  EXPECT_EQ(error_of<pb::TxnRequest>(R"({"compares":[]})"), R"(proto: (line 1:2): unknown field "compares")");
 }
 
 TEST(JsonMapping, StringsAreUnescaped) {
