@@ -67,7 +67,10 @@ void refuse_format(Format format) {
 }
 
 std::string pair_text(const mvccpb::KeyValue& pair, bool hex, Show show) {
-  const std::string key = show == Show::value ? "" : bytes_text(pair.key(), hex) + "\n";
+  // The shell's form can be pasted into the next command, but can't hold a zero byte.
+  const bool is_quoted = !hex && is_output_terminal() && has_controls(pair.key()) && !pair.key().contains('\0');
+  std::string key;
+  if (show != Show::value) key = (is_quoted ? shell_quote(pair.key()) : bytes_text(pair.key(), hex)) + "\n";
   return key + bytes_text(pair.value(), hex, kLayoutControls) + "\n";
 }
 

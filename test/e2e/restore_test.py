@@ -322,7 +322,7 @@ class Restore(unittest.TestCase):
             return result.returncode, result.stderr
         self.assertIn("data-dir \"" + directory + "\" not empty", refusal("--data-dir", directory)[1])
         self.assertIn(f"wal-dir \"{directory}\" exists", refusal("--wal-dir", directory)[1])
-        self.assertEqual(refusal("--mark-compacted=false"), (128, "Error: --mark-compacted required if --revision-bump > 0\n"))
+        self.assertEqual(refusal("--mark-compacted=false"), (128, "Error: --mark-compacted=false needs --bump-revision=0\n"))
         self.assertIn("couldn't find local name \"x\"", refusal("--name", "x")[1])
         self.assertIn("--initial-cluster has default=http://localhost:2380 but missing from "
                       "--initial-advertise-peer-urls=http://localhost:1",

@@ -53,8 +53,10 @@ pb::TxnRequest parse_txn_script(std::span<const std::string> lines, env::Dialog&
   if (part < kParts && request.success().empty() && request.failure().empty()) refuse_script("EOF");
   // Only a script with exactly three empty lines shows that the second part is empty on purpose.
   if (request.success().empty() && first_failure != 0 && (part != kParts || request.compare().empty()))
-    refuse_script(fmt::format("line {} would run only if a comparison fails; is there an extra empty line before it?",
-                              first_failure));
+    refuse_script(
+        fmt::format("line {} would run only if a comparison fails; remove the extra empty line before it, "
+                    "or if you mean that, end the script with exactly one empty line",
+                    first_failure));
   return request;
 }
 

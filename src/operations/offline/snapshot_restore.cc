@@ -153,6 +153,9 @@ absl::Status write_member(const recovery::ToolEnvironment& tool, cluster::Member
         fmt::format(" {} {} {}", digest, revision.value, recovery::read_users(**engine).digest());
   RETURN_IF_ERROR(recovery::create_cluster(tool.wal_environment(), config, **engine, revision));
   if (revision) tool.note("The revision is now {}, and all older ones are compacted.\n", revision.value);
+  if (revision && !options.is_like_etcd)
+    tool.note("If clients have already seen that revision, restore again with --bump-revision={}.\n",
+              options.bump_revision + RestoreOptions().bump_revision);
   tool.dialog.note(users_text);
   return absl::OkStatus();
 }
@@ -181,7 +184,8 @@ absl::Status create_data_directory(const recovery::ToolEnvironment& tool, env::N
 
 absl::Status restore_snapshot(const recovery::ToolEnvironment& tool, env::NameResolver& names, RestoreOptions options) {
   if (options.bump_revision > 0 ? !options.mark_compacted : options.mark_compacted && options.is_like_etcd)
-    return make_status(absl::StatusCode::kInvalidArgument, "--mark-compacted required if --revision-bump > 0");
+    return invalid_argument(options.is_like_etcd ? "--mark-compacted required if --revision-bump > 0"
+                                                 : "--mark-compacted=false needs --bump-revision=0");
   if (options.bump_revision > uint64_t{INT64_MAX} / 2)
     return make_status(absl::StatusCode::kInvalidArgument, "--bump-revision is too large");
   if (options.dir.path.empty()) options.dir.path = options.name + ".etcd";
