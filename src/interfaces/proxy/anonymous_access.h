@@ -1,4 +1,4 @@
-// AnonymousAccess tells without a round trip whether clients may read without a token. It keeps a watcher at the cluster,
+// AnonymousAccess caches, for the gRPC proxy, whether the cluster allows unauthenticated reads. It keeps a watch open,
 // which a member ends when authentication is enabled. Must be owned by a shared_ptr, and be closed before its release.
 #pragma once
 

@@ -181,7 +181,7 @@ bool Reader::read_message(gpb::Message& message, int depth) {
     cursor_.take(':');
     const FieldDescriptor* field = find_json_field(type, *name);
     if (field == nullptr) {
-      // Without a misspelt "compare", the transaction would be unconditional.
+      // Ignoring a misspelt "compare" would make the transaction unconditional.
       if (type.full_name() == "etcdserverpb.TxnRequest") return fail(name_at, fmt::format("unknown field {}", token));
       cursor_.take_value();
     } else if (!seen.insert(field->number()).second) {
