@@ -58,6 +58,8 @@ Candidate::Candidate(AsyncClient& client, Watcher& watcher, Request request, con
 }
 
 void Candidate::enter() {
+  revision_ = 0;
+  has_entered_ = false;
   const pb::RequestOp oldest = op::get(first_created(request_.name + "/"));
   const Txn entry = Txn()
                         .when(create_revision_of(key_) == 0)
@@ -89,8 +91,7 @@ void Candidate::write_key_again() {
     if (!status.ok()) return withdraw(status);
     if (response.succeeded()) return on_written(response);
     if (written_at_ != 0) return lose();
-    revision_ = 0;  // the key was an abandoned attempt's, which has removed it
-    enter();
+    enter();  // the key was an abandoned attempt's, which has removed it
   });
 }
 

@@ -422,6 +422,26 @@ TEST(Recipes, AnIncompleteResponseIsAnError) {
   EXPECT_TRUE(absl::IsInternal(recipes::run_stm(client, [](auto& stm) { return stm.get("k").status(); }).status()));
 }
 
+TEST(Recipes, ALockIsAcquiredAlthoughAnAbandonedAttemptRemovesTheKey) {
+  const auto script = [txns = 0](FakeCall& call) mutable {
+    pb::LeaseGrantResponse lease;
+    lease.set_id(7);
+    lease.set_ttl(600);
+    if (call.head.path.ends_with("/LeaseKeepAlive")) return call.respond(lease);  // it has the same fields
+    if (!call.head.path.ends_with("/Txn")) return finish_with(call, lease);
+    pb::TxnResponse txn;  // the key exists, is gone, and is put anew
+    txn.set_succeeded(++txns > 2);
+    txn.mutable_header()->set_revision(txns + 1);
+    if (txns != 2) txn.add_responses()->mutable_response_range()->add_kvs()->set_create_revision(txns + 1);
+    finish_with(call, txn);
+  };
+  Client client(std::make_unique<ScriptedTransport>(script), {});
+  auto session = recipes::Session::open(client, {}, kLongTimeout);
+  ASSERT_TRUE(session.ok()) << session.status();
+  recipes::Mutex mutex(*session, "lock");
+  EXPECT_EQ(mutex.acquire(kLongTimeout), absl::OkStatus());
+}
+
 Coroutine<absl::Status> put_and_get(Client& client, std::string key) {
   pb::PutRequest put;
   put.set_key(key);
