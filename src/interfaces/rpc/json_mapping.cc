@@ -181,8 +181,9 @@ bool Reader::read_message(gpb::Message& message, int depth) {
     cursor_.take(':');
     const FieldDescriptor* field = find_json_field(type, *name);
     if (field == nullptr) {
-      // Ignoring a misspelt "compare" would make the transaction unconditional.
-      if (type.full_name() == "etcdserverpb.TxnRequest") return fail(name_at, fmt::format("unknown field {}", token));
+      // Ignoring a misspelt field of these would change a transaction's condition.
+      if (type.full_name() == "etcdserverpb.TxnRequest" || type.full_name() == "etcdserverpb.Compare")
+        return fail(name_at, fmt::format("unknown field {}", token));
       cursor_.take_value();
     } else if (!seen.insert(field->number()).second) {
       return fail(name_at, fmt::format("duplicate field {}", token));

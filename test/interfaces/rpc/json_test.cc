@@ -126,6 +126,7 @@ TEST(JsonMapping, NamesMayBeInAnyCase) {
   EXPECT_EQ(error_of<pb::TxnRequest>(R"({"compare":[],"Compare":[]})"),
             R"(proto: (line 1:15): duplicate field "Compare")");
   EXPECT_EQ(error_of<pb::TxnRequest>(R"({"compares":[]})"), R"(proto: (line 1:2): unknown field "compares")");
+  EXPECT_EQ(error_of<pb::TxnRequest>(R"({"compare":[{"rev":"5"}]})"), R"(proto: (line 1:14): unknown field "rev")");
 }
 
 TEST(JsonMapping, StringsAreUnescaped) {
