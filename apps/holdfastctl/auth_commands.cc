@@ -169,11 +169,11 @@ void delete_user(CommandContext& session, const cli::Arguments& arguments) {
 }
 
 std::string range_text(const authpb::Permission& permission) {
-  const std::string key = shown(permission.key());
+  const std::string key = shown_name(permission.key());
   const std::string& end = permission.range_end();
   if (end.empty()) return fmt::format("\t{}\n", key);
   std::string text = end == std::string(1, '\0') ? fmt::format("\t[{}, <open ended>", key)
-                                                 : fmt::format("\t[{}, {})", key, shown(end));
+                                                 : fmt::format("\t[{}, {})", key, shown_name(end));
   if (!key.empty() && client::prefix_end(permission.key()) == end) text += fmt::format(" (prefix {})", key);
   return text + "\n";
 }
@@ -188,7 +188,7 @@ std::string role_text(const std::string& name, const pb::AuthRoleGetResponse& ro
     if (permission.permtype() != authpb::Permission::WRITE) read += range_text(permission);
     if (permission.permtype() != authpb::Permission::READ) written += range_text(permission);
   }
-  return fmt::format("Role {}\n{}{}", shown(name), read, written);
+  return fmt::format("Role {}\n{}{}", shown_name(name), read, written);
 }
 
 void show_role(CommandContext& session, const std::string& name) {
@@ -204,7 +204,7 @@ void show_user(CommandContext& session, const UserOptions& options, const cli::A
   if (!options.detail) {
     return session.show(request, [&](const pb::AuthUserGetResponse& user) {
       std::string text = fmt::format("User: {}\nRoles:", arguments[0]);
-      for (const std::string& role : user.roles()) text += " " + shown(role);
+      for (const std::string& role : user.roles()) text += " " + shown_name(role);
       return text + "\n";
     });
   }
@@ -219,7 +219,7 @@ void show_user(CommandContext& session, const UserOptions& options, const cli::A
 template <class Names>
 std::string lines(const Names& names) {
   std::string text;
-  for (const std::string& name : names) text += shown(name) + "\n";
+  for (const std::string& name : names) text += shown_name(name) + "\n";
   return text;
 }
 

@@ -50,7 +50,7 @@ std::string time_to_live_text(const pb::LeaseTimeToLiveResponse& lease, bool key
                                  lease.grantedttl(), lease.ttl());
   if (keys) {
     std::string list;
-    for (const std::string& key : lease.keys()) list += (list.empty() ? "" : " ") + shown(key);
+    for (const std::string& key : lease.keys()) list += (list.empty() ? "" : " ") + shown_name(key);
     text += fmt::format(", attached keys([{}])", list);
   }
   return text + "\n";

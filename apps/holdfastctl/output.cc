@@ -20,8 +20,7 @@ namespace {
 
 constexpr std::array<std::string_view, 5> kFormats = {"simple", "fields", "json", "protobuf", "table"};
 
-std::string bytes_text(const std::string& bytes, bool hex, std::string_view allowed_controls = "") {
-  if (!hex) return is_output_terminal() ? escape_controls(bytes, allowed_controls) : bytes;
+std::string hex_bytes(const std::string& bytes) {
   std::string text;
   for (const char c : bytes) fmt::format_to(std::back_inserter(text), "\\x{:02x}", static_cast<uint8_t>(c));
   return text;
@@ -35,6 +34,10 @@ bool is_output_terminal() {
 }
 
 std::string shown(std::string_view text) { return is_output_terminal() ? escape_controls(text) : std::string(text); }
+
+std::string shown_name(std::string_view name) {
+  return is_output_terminal() && has_controls(name) && !name.contains('\0') ? shell_quote(name) : shown(name);
+}
 
 std::string etcdctl_json(std::string_view text) {
   std::string out;
@@ -67,11 +70,9 @@ void refuse_format(Format format) {
 }
 
 std::string pair_text(const mvccpb::KeyValue& pair, bool hex, Show show) {
-  // The shell's form can be pasted into the next command, but can't hold a zero byte.
-  const bool is_quoted = !hex && is_output_terminal() && has_controls(pair.key()) && !pair.key().contains('\0');
-  std::string key;
-  if (show != Show::value) key = (is_quoted ? shell_quote(pair.key()) : bytes_text(pair.key(), hex)) + "\n";
-  return key + bytes_text(pair.value(), hex, kLayoutControls) + "\n";
+  // In a terminal, write() escapes the value's controls.
+  const std::string value = (hex ? hex_bytes(pair.value()) : pair.value()) + "\n";
+  return show == Show::value ? value : (hex ? hex_bytes(pair.key()) : shown_name(pair.key())) + "\n" + value;
 }
 
 std::string simple_text(const pb::RangeResponse& response, bool hex, Show show) {

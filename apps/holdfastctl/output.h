@@ -15,8 +15,10 @@ namespace holdfast::ctl {
 namespace pb = etcdserverpb;
 
 bool is_output_terminal();
-// Returns a key, a name or a message for one line of etcdctl's output. Controls are escaped only in a terminal.
+// Returns text for one line of etcdctl's output. Controls are escaped only in a terminal.
 std::string shown(std::string_view text);
+// The same for a key, a user or a role, in the shell's form, which the next command accepts unless it has a zero byte.
+std::string shown_name(std::string_view name);
 // Returns a JSON string as etcdctl writes it. A terminal gets further escapes.
 std::string etcdctl_json(std::string_view text);
 

@@ -197,6 +197,7 @@ class WithoutBackup(BackupCase):
             self.assertEqual(status, 0, shown)
             self.assertNotRegex(shown, "[\0\x1b\x9b\u202e]|a\r\n")
         self.assertIn("\n$'/\\xfe'\r\n", self.in_terminal(*get)[1])
+        self.assertIn("$'a\\x0ab\\xc2\\x9b", self.in_terminal("user", "list")[1])
 
         for command, typed in ((["del", "--prefix", ""], ""), (["del", "--prefix", "/"], ""), (["del", "--from-key", "!"], ""),
                                (["del", "--range", " ", "~"], ""), (["txn", "-i"], '\ndel --prefix ""\n\n\n')):
