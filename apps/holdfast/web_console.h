@@ -25,8 +25,7 @@ void log_console_address(const config::ServerConfig& config, const std::vector<s
 class WebConsole : public http::HttpHandler {
  public:
   // `next` handles all requests that aren't for the console. Unless --enable-console is given, the console is served
-  // only if `listener` has a loopback address. `config` and `next` must outlive this
-  // object.
+  // only if `listener` has a loopback address. `config` and `next` must outlive this object.
   WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener, http::HttpHandler& next);
 
   void handle(http::HttpExchangeRef exchange) override;

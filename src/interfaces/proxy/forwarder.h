@@ -1,5 +1,6 @@
 // Forwarder passes unary calls and server streams on to the cluster. It prepends the --namespace prefix to keys, serves
-// serializable reads from the cache while their users may read the keys, and invalidates cache entries on writes (PRX-05, PRX-11).
+// serializable reads from the cache while their users may read the keys, and invalidates cache entries on writes
+// (PRX-05, PRX-11).
 #pragma once
 
 #include <memory>

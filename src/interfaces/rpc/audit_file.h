@@ -38,7 +38,7 @@ class AuditFile {
 
   // Returns the fields with which each line begins, as a JSON object without its closing brace.
   std::string head(std::string_view event, std::string_view user, std::string_view remote) const;
-  // `line` must end with a newline. Doesn't block.
+  // `json` must end with a newline. Doesn't block.
   void append(const std::string& json, Priority priority = Priority::high);
   // True if lines arrive faster than the disk accepts them, but false once the disk has stopped accepting any.
   bool is_congested();

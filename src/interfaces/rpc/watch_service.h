@@ -24,9 +24,8 @@ class WatchRequest;
 
 namespace holdfast::rpc {
 
-// Handles the requests of one watch stream: validates them, checks permissions and
-// passes them to the watch hub (WAT-01..06; etcd v3rpc/watch.go recvLoop). Must be used and destroyed on the hub's
-// executor.
+// Handles the requests of one watch stream: validates them, checks permissions and passes them to the watch hub
+// (WAT-01..06; etcd v3rpc/watch.go recvLoop). Must be used and destroyed on the hub's executor.
 class WatchRequests {
  public:
   // Returns the caller's identity. Called for each new watcher, because the token may expire during the stream.

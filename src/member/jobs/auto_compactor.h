@@ -33,9 +33,8 @@ class AutoCompactor : public PeriodicJob {
     env::FileSystem& files;
     env::Executor& file_executor;  // may wait for the disk
     std::string samples_path;
-    std::function<absl::Status(Revision)> check = [](Revision) {
-      return absl::OkStatus();
-    };  // an error skips a compaction
+    // An error skips the compaction.
+    std::function<absl::Status(Revision)> check = [](Revision) { return absl::OkStatus(); };
   };
   AutoCompactor(Parts parts, cluster::AutoCompaction options);
 

@@ -1,7 +1,8 @@
-// Admission validates a client's write against this member's state before it is proposed: it is a Proposer that runs
-// AuthPrecheck, MixedClusterCheck and check_auth_change(), and passes accepted writes on to Parts::proposer. The member's state may be
-// stale, so a rejection is final only if it still holds after a linearizable read barrier (a read index). recheck()
-// performs that second check; handlers with checks of their own use it too (docs/decisions/0114). Thread-safe.
+// Admission validates a client's write against this member's state before it is proposed. It is a Proposer that runs
+// AuthPrecheck, MixedClusterCheck and check_auth_change(), and passes accepted writes on to Parts::proposer. The
+// member's state may be stale, so a rejection is final only if it still holds after a linearizable read barrier (a read
+// index). recheck() performs that second check; handlers with checks of their own use it too (docs/decisions/0114).
+// Thread-safe.
 #pragma once
 
 #include <string_view>

@@ -93,7 +93,8 @@ class LeaseRequests {
   };
   LeaseRequests(Parts parts, Options options) : parts_(parts), options_(options) {}
 
-  // Renews a lease and returns its granted TTL in seconds. Errors: lease_not_found, no_leader, timeout, stopped, and those of auth::Permissions.
+  // Renews a lease and returns its granted TTL in seconds. Errors: lease_not_found, no_leader, timeout, stopped, and
+  // those of auth::Permissions.
   using RenewDone = UniqueFunction<void(absl::StatusOr<int64_t>)>;
   void renew(const consensus::CallContext& context, LeaseId id, RenewDone done);
   // Fast path of renew(), because keep-alives are the most frequent requests. Returns nothing if the renewal can't

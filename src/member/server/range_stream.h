@@ -46,7 +46,7 @@ void append_more_and_count(std::string& out, bool more, int64_t count);
 
 // Produces the messages of one RangeStream call, one for each call of next() (RS-01..08; etcd rangeStream). No
 // transaction stays open between two chunks. Later chunks read at the revision of the first, and fail if it has been
-// compacted, or if the permissions have changed.
+// compacted, or if the caller may no longer read the range.
 //
 // Use it on one executor.
 class RangeStream {

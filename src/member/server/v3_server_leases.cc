@@ -52,7 +52,8 @@ void V3Server::grant(const api::CallContext& context, const pb::LeaseGrantReques
     parts_.proposer.propose(context, api::Command::lease_grant, bytes, respond(std::move(done)));
     return;
   }
-  // LEA-01. etcd takes a request id, which two members can share. The last value of a field wins, so the id can simply be appended to the message.
+  // LEA-01. etcd takes a request id, which two members can share. The last value of a field wins, so the id can
+  // simply be appended to the message.
   uint64_t id = 0;
   while (id == 0) id = parts_.random.next() >> 1;
   std::string with_id(bytes);

@@ -206,6 +206,7 @@ std::optional<std::string> Store::find_key(RevisionPair record) const {
   }
   return found;
 }
+
 bool Store::recreates_key_at(Revision revision) const {
   bool found = false;
   const auto look = [&](const KeyVersions& entry) {
@@ -223,6 +224,7 @@ bool Store::recreates_key_at(Revision revision) const {
   }
   return found;
 }
+
 absl::Status Store::compact(Revision revision, Task physically_done) {
   return core_->compact(revision, std::move(physically_done));
 }
