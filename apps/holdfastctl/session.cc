@@ -10,7 +10,6 @@
 #include <cstdlib>
 #include <cstring>
 #include <fstream>
-#include <random>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_replace.h"
@@ -25,6 +24,7 @@
 #include "fmt/ranges.h"
 #include "limits/prefix_rules.h"
 #include "net/system_name_resolver.h"
+#include "os/system.h"
 
 namespace holdfast::ctl {
 
@@ -287,7 +287,8 @@ client::Client& CommandContext::client() {
   if (!client_) {
     format();  // a wrong one must be found before anything is sent
     client::Options settings = client_options();
-    if (spread_load_) std::shuffle(settings.endpoints.begin(), settings.endpoints.end(), std::random_device());
+    if (auto& all = settings.endpoints; spread_load_ && !all.empty())
+      std::ranges::rotate(all, all.begin() + static_cast<ptrdiff_t>(os::SystemRandom().next() % all.size()));
     client_ = std::make_unique<client::Client>(std::move(settings));
     if (!client_->status().ok()) fail(client_->status(), cli::kExitBadArguments);
   }
