@@ -21,8 +21,8 @@ constexpr env::Duration kSyncTimeout = std::chrono::seconds(5);
 // attempt that expires, because checking a password can be slow.
 constexpr env::Duration kLoginTimeoutMin = std::chrono::seconds(5), kLoginTimeoutMax = std::chrono::minutes(1);
 
-// The time for a response, after the time for connecting. A server gives up on a write after 7 s by default.
-constexpr env::Duration kDefaultResponseTime = std::chrono::seconds(20);
+// The time for a response, after the time for connecting. It includes 30 s to detect a dead connection, and a retry.
+constexpr env::Duration kDefaultResponseTime = std::chrono::seconds(50);
 
 constexpr const char* kApiVersion = "3.7";
 constexpr const char* kConnectionError = "holdfast.client/connection";  // the payload that connection_error() returns

@@ -15,10 +15,10 @@ namespace holdfast::client {
 
 // All files are PEM. They are read again for each new connection, so that renewed certificates take effect.
 struct TlsOptions {
-  std::string ca_file;           // empty: the system's
-  std::string certificate_file;  // empty: no client certificate
-  std::string key_file;
-  std::string server_name;  // expected in the server's certificate; empty: the endpoint's host
+  std::string ca_file{};           // empty: the system's
+  std::string certificate_file{};  // empty: no client certificate
+  std::string key_file{};
+  std::string server_name{};  // expected in the server's certificate; empty: the endpoint's host
   bool verify_server = true;
 };
 
@@ -26,16 +26,16 @@ struct Options {
   // host:port, or a URL with http, https, unix or unixs.
   std::vector<std::string> endpoints = {"127.0.0.1:2379"};
   // Used for all endpoints except http://. Without it, https:// and unixs:// use the system's CAs.
-  std::optional<TlsOptions> tls;
+  std::optional<TlsOptions> tls{};
 
   // The client logs in with user and password, and again when its token has expired. `token` is a fixed one, for
   // servers with JSON web tokens; a client can't have both. A login without a response is retried after 5 seconds,
   // on the next connected endpoint. That timeout doubles with each attempt, up to a minute. max_attempts doesn't
   // limit these retries; the timeout of the call does.
-  std::string user, password;
-  std::string token;
+  std::string user{}, password{};
+  std::string token{};
 
-  std::string key_prefix;  // is prepended to all keys on the server and isn't visible to the caller
+  std::string key_prefix{};  // is prepended to all keys on the server and isn't visible to the caller
 
   // No read returns an older state than an earlier response to this client. That matters for serializable reads, which
   // a member serves without contacting the others.
@@ -65,11 +65,11 @@ struct Options {
   // Makes a Client serve repeated reads of single keys from memory. They stay linearizable only if ALL writers
   // of these keys have the same prefix here, or in clientv3's leasing package. No other keys may have the prefix. A
   // cached response has the header of the first read: for a revision to watch from, use uncached_get() of txn.h.
-  std::string leasing_prefix;
+  std::string leasing_prefix{};
   int64_t leasing_ttl_seconds = 60;  // writers wait this long for a client that has crashed
 
-  // The timeout of each request that has none of its own. 0: none. If unset, it is 20 s longer than connect_timeout,
-  // which makes 30 s; clients that are meant to wait, with a connect_timeout of 0 or a leasing_prefix, then have none.
+  // The timeout of each request that has none of its own. 0: none. If unset, it is 50 s longer than connect_timeout,
+  // which makes 60 s; clients that are meant to wait, with a connect_timeout of 0 or a leasing_prefix, then have none.
   //
   // It doesn't limit waits for a lock, an election, a barrier, a queue or the next message of a stream, nor calls that
   // take longer as the database grows: snapshots, range streams, defragmentation, hashes and physical compaction.

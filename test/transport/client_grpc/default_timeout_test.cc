@@ -15,8 +15,9 @@ namespace {
 using namespace std::chrono_literals;
 
 TEST(DefaultTimeout, FollowsTheOptions) {
-  EXPECT_EQ(default_timeout_of({}), 30s);
-  EXPECT_EQ(default_timeout_of({.connect_timeout = 100s}), 120s);
+  EXPECT_EQ(default_timeout_of({}), 60s);
+  EXPECT_GT(default_timeout_of({}), Options().keep_alive_time + Options().keep_alive_timeout + Options().dial_timeout);
+  EXPECT_EQ(default_timeout_of({.connect_timeout = 100s}), 150s);
   EXPECT_EQ(default_timeout_of({.connect_timeout = 0s}), std::nullopt);
   EXPECT_EQ(default_timeout_of({.leasing_prefix = "leasing/"}), std::nullopt);
   EXPECT_EQ(default_timeout_of({.connect_timeout = 0s, .request_timeout = 2s}), 2s);
