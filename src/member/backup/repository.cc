@@ -238,7 +238,7 @@ void rotate_key(Repository& repository, const UserKeys& keys, env::SecretRandom&
 // manifest that arrives late has a lower generation than whatever was stored after its claim.
 absl::Status update_repository(ObjectStore& store, Repository& repository, const UserKeys& keys,
                                env::SecretRandom& random) {
-  absl::Status conflict = absl::AbortedError("another member is changing the manifest");
+  absl::Status conflict = absl::AbortedError("another member or command is changing the manifest; try again");
   const std::optional<std::string> key = find_key(keys, repository.manifest.key);
   if (!key && repository.manifest.key != 0) return wrong_key(repository.manifest.key, keys);
   auto names = list_manifests(store);

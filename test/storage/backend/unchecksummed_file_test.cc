@@ -112,7 +112,7 @@ TEST_F(UnchecksummedFileTest, AFileWhoseStatesMayBeSwappedIsKept) {
     damaged[page + kTransactionAt + 1] ^= 0x10;
     ASSERT_GT(metas_of(damaged).back().transaction, metas_of(old).back().transaction);
     replace(damaged);
-    EXPECT_FALSE(open(files).ok());
+    EXPECT_TRUE(is_corruption(open(files)));
     EXPECT_TRUE(bytes() == damaged);
   }
 }
