@@ -85,6 +85,17 @@ def _(client):
     return before.compact_revision == after.compact_revision and before.hash != after.hash
 
 
+def test_the_first_hash_of_a_store_without_keys_is_etcds():
+    for binary in harness.ETCD_37, harness.HOLDFAST:
+        with contextlib.closing(harness.Server(binary).start()) as server, contextlib.closing(rpc.Client(server.url[7:])) as client:
+            client.Put(key=b"k")
+            revision = client.DeleteRange(key=b"k").header.revision
+            before = client.HashKV(revision=revision)
+            client.Compact(revision=revision, physical=True)
+            after = client.HashKV(revision=revision)
+            assert (after.hash, after.compact_revision) == (before.hash, before.compact_revision)
+
+
 @row("AUT-12", etcd="OK", holdfast="FAILED_PRECONDITION")
 def _(client):
     client.UserAdd(name="certified", options={"no_password": True})

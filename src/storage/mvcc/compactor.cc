@@ -78,7 +78,10 @@ class Compactor::Step final : public ChecksumVisitor {
     if (is_removed) ++progress.next_removed;
     if (!is_removed) ++(id.revision.main == job_.at ? progress.kept_at : progress.kept_before);
     if (is_removed || (id.revision.main == job_.at && mutant_deletes(id))) side.erased.push_back(id);
-    if (progress.hash.includes(id, !is_removed, false)) progress.hash.add(checksum);
+    if (progress.hash.includes(id, !is_removed, false))
+      progress.hash.add(checksum);
+    else
+      progress.has_skipped |= progress.hash.includes(id, false, true);
     progress.position = {id.revision.main, id.revision.sub + 1};
     is_full = !has_space_after(checksum.bytes, is_removed, was_read);
     return !is_full;
@@ -371,8 +374,8 @@ void Compactor::finish() {
                               {"current-db-size-bytes", core_.backend.size()},
                               {"current-db-size-in-use-bytes", core_.backend.size_in_use()}});
   if (job->hash == CompactionJob::Hash::whole) {
-    // Without keys, it covers other records than the HashKV of a member that hasn't compacted yet.
-    if (progress_.kept_before > 0 || keys_at(job->at) > 0)
+    // Without keys, the HashKV of a member that hasn't compacted yet includes the skipped records.
+    if (!progress_.has_skipped || progress_.kept_before > 0 || keys_at(job->at) > 0)
       core_.add_hash({hash, Revision(job->previous), Revision(job->at)});
   } else {
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");

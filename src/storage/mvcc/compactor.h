@@ -73,6 +73,7 @@ class Compactor {
   // How far the deletions have come. A step that fails leaves it unchanged.
   struct Progress {
     RevisionHash hash{0, 0};
+    bool has_skipped = false;  // `hash` leaves out a record that the previous compaction had kept
     RevisionPair position = {};
     size_t next_removed = 0;               // index in removed_
     int64_t kept_before = 0, kept_at = 0;  // records before and at the compaction's revision
