@@ -11,19 +11,19 @@ holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PAR
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway help kv
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
-holdfast_e2e_tests(abandoned_requests auto quotas tls_reload OPTIONS PARTS core threads)
-holdfast_e2e_tests(identity OPTIONS PARTS optimized coverage threads)
-holdfast_e2e_tests(access compression footprint intended_differences learner scripts wal_corruption OPTIONS PARTS core)
+holdfast_e2e_tests(abandoned_requests quotas tls_reload OPTIONS PARTS core threads)
+holdfast_e2e_tests(auto identity OPTIONS PARTS optimized coverage threads)
+holdfast_e2e_tests(access compression footprint intended_differences learner scripts OPTIONS PARTS core)
 holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
 holdfast_e2e_tests(upgrade OPTIONS PARTS upgrade ENVIRONMENT HOLDFAST_PREVIOUS=${PROJECT_SOURCE_DIR}/build/previous/bin/holdfast)
-holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
-holdfast_e2e_tests(disk_faults OPTIONS PARTS core threads SELECT "not endurance")
+holdfast_e2e_tests(catch_up OPTIONS PARTS optimized coverage SELECT "not endurance")
+holdfast_e2e_tests(disk_faults OPTIONS PARTS optimized coverage threads SELECT "not endurance")
 holdfast_e2e_tests(backup OPTIONS PARTS optimized coverage threads SELECT "not (retention or pruned)")
 holdfast_e2e_tests(undo OPTIONS PARTS core threads SELECT "not Slow")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
 # `make test-long`.
-holdfast_e2e_tests(released_data scrub OPTIONS PARTS optimized coverage)
+holdfast_e2e_tests(released_data scrub wal_corruption OPTIONS PARTS optimized coverage)
 holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery doctor doctor_random
                    large_responses lease_scale load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
                    OPTIONS PARTS e2e)
@@ -63,7 +63,7 @@ endforeach()
 # The harness gives servers four I/O threads. These run with the fewest, and with more than the default ever has.
 foreach(threads 1 16)
   foreach(name kv stop watch)
-    holdfast_python_test(e2e_${name}_${threads}_io_threads ${name}_test.py NEEDS programs PARTS core
+    holdfast_python_test(e2e_${name}_${threads}_io_threads ${name}_test.py NEEDS programs PARTS optimized
                          ENVIRONMENT HOLDFAST_E2E_IO_THREADS=${threads})
   endforeach()
 endforeach()

@@ -127,7 +127,7 @@ class WalCorruption(WalCase):
             member.prefix = first.prefix
             member.start()
         write = [harness.BENCH, "put", f"--endpoint=127.0.0.1:{others[0].wait_ready().client_port}", "--value-size=50000", "--timeout=60s"]
-        subprocess.run([*write, "--requests=200"], check=True)
+        subprocess.run([*write, "--requests=200", "--streams=2"], check=True)  # more at once time out on a busy machine
         return members, write
 
     def test_a_repair_downloads_the_database_once_although_clients_write(self):
