@@ -1,6 +1,6 @@
 add_library(holdfast_main OBJECT
   discovery_client.cc main.cc peer_server.cc process_resources.cc profile_endpoints.cc proxy_command.cc running_server.cc
-  self_restart.cc tcp_gateway.cc web_console.cc)
+  self_restart.cc stat_calls.cc tcp_gateway.cc web_console.cc)
 # Not `cold`: this object is linked first, so all libraries use its copies of shared inline functions.
 holdfast_use_profile(holdfast_main)
 set(libraries member backup s3 rpc gateway tracing proxy net http grpc peer os config settings preflight doctor inspection cli console)
