@@ -104,8 +104,8 @@ class ProxyTest(ProxyCase):
         self.eventually(lambda: metric(self.server.url + "/metrics", "etcd_debugging_mvcc_watcher_total") == 2)
         as_root("UserRevokeRole", name="bob", role="holdfast:backup")
         self.assertRaisesRegex(grpc.RpcError, "permission denied", lock.result)
-        for stream in streams:
-            self.assertRaisesRegex(grpc.RpcError, "PERMISSION_DENIED", list, stream)
+        for stream, code in zip(streams, ("UNKNOWN", "PERMISSION_DENIED"), strict=True):  # elections have no codes, as in etcd
+            self.assertRaisesRegex(grpc.RpcError, f'{code}\\s+details = "etcdserver: permission denied"', list, stream)
 
     def test_namespace(self):  # PRX-11
         self.start("--namespace=ns/")
