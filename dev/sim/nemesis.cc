@@ -41,6 +41,11 @@ void ElectionFaultInjector::saw(const raft::Message& message) {
       if (waits_for(Trigger::votes_requested)) inject_fault_(message.from, Trigger::votes_requested);
       return;
     case raft::MessageType::app:
+      // A new member gets the first changes from index 0, and has no voters before them.
+      if (message.index && waits_for(Trigger::changes_sent) &&
+          std::ranges::count(message.entries, raft::EntryType::conf_change, &raft::Entry::type) > 1)
+        inject_fault_(message.to, Trigger::changes_sent);
+      [[fallthrough]];
     case raft::MessageType::heartbeat:
       if (message.term <= leader_seen_) return;
       leader_seen_ = message.term;
@@ -134,6 +139,7 @@ void Nemesis::start() {
   if (random_.chance(1, 6)) chosen_.push_back(&Nemesis::convert_to_etcd);
   if (random_.chance(1, 6)) chosen_.push_back(&Nemesis::start_clones);
   if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
+  if (!chosen_.empty()) election_faults_.arm(ElectionFaultInjector::Trigger::changes_sent, {INT64_MAX});
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { inject_fault(); });
   victim_ = machines_[disk_random_.below(static_cast<uint64_t>(knobs_.members))].get();
   if (disk_random_.chance(1, 4))
@@ -491,6 +497,7 @@ void Nemesis::inject_election_fault(MemberId whom, ElectionFaultInjector::Trigge
   if (found == machines_.end() || (*found)->down()) return;
   Machine& machine = **found;
   if (trigger == ElectionFaultInjector::Trigger::votes_requested) return overthrow(machine);
+  if (trigger == ElectionFaultInjector::Trigger::changes_sent) return tear_next_write(machine);
   ++faults_;
   // A restart makes the member forget unsaved votes. It returns early enough to get another vote request.
   if (trigger == ElectionFaultInjector::Trigger::vote_given || election_fault_style_ == 0) {

@@ -29,12 +29,12 @@
 namespace holdfast::sim {
 
 // Watches raft messages for critical points of an election and triggers a fault there: a member has just granted its
-// vote, has just requested votes, or has just become leader.
+// vote, has just requested votes, has just become leader, or is about to get two changes of the voters at once.
 class ElectionFaultInjector {
  public:
-  enum class Trigger : uint8_t { vote_given, votes_requested, leader_elected };
-  // Called when a member reaches a trigger. For votes_requested it runs at once, within the sender's task; for the
-  // others it runs as an event of its own.
+  enum class Trigger : uint8_t { vote_given, votes_requested, leader_elected, changes_sent };
+  // Called when a member reaches a trigger. For votes_requested and changes_sent it runs at once, within the sender's
+  // task; for the others it runs as an event of its own.
   using InjectFault = std::function<void(MemberId, Trigger)>;
 
   // Calls `inject_fault` within `delay_max` of the trigger, usually much sooner.
@@ -54,7 +54,7 @@ class ElectionFaultInjector {
   Random random_;
   const env::Duration delay_max_;
   const InjectFault inject_fault_;
-  std::array<env::Instant, 3> until_{};  // indexed by Trigger
+  std::array<env::Instant, 4> until_{};  // indexed by Trigger
   // Highest terms seen so far: each trigger causes many messages of its term.
   Term leader_seen_{0};
   Term candidate_seen_{0};
@@ -150,6 +150,7 @@ class Nemesis {
   void clock_jump();
   void break_disk(Machine& machine, const DiskFaults& faults);
   void disk_errors();
+  void tear_next_write(Machine& machine);
   void disk_full();
   void slow_disk();
   void stall_at_next_sync();

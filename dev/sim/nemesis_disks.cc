@@ -86,6 +86,15 @@ void Nemesis::disk_errors() {
   later(a_while(seconds(10)), [&machine] { machine.disk().set_faults({}); });
 }
 
+// The WAL may keep the entries without the commit index that follows them.
+void Nemesis::tear_next_write(Machine& machine) {
+  if (!random_.chance(2, 3)) return;
+  note(FaultKind::io_error, "torn write from ambush", machine.name());
+  break_disk(machine, {.write_error_ppm = 1'000'000});
+  fault_state(machine).excused = true;
+  later(milliseconds(200), [&machine] { machine.disk().set_faults({}); });
+}
+
 void Nemesis::disk_full() {
   Machine& machine = any_machine();
   note(FaultKind::full_disk, "disk full", machine.name());
