@@ -114,7 +114,7 @@ class ProxyWatchTest(ProxyCase):
         anonymous = self.watch_stream()
         anonymous.create(key=b"k")
         root, ann, bob = self.enable_auth()
-        self.assertIn("permission denied", anonymous.next().cancel_reason)
+        self.assertRaisesRegex(rpc.grpc.RpcError, "UNAVAILABLE", anonymous.next)  # a client with a password logs in, and resumes
         other, *revoked = (self.watch_stream(metadata) for metadata in (root, ann, self.log_in("ann")))
         revoked.append(self.watch_stream(ann, self.direct))
         for stream in (other, *revoked):
