@@ -100,6 +100,8 @@ class Nemesis {
   uint64_t faults() const { return faults_; }
   // Returns true if a monotonic clock jumped. Otherwise all of them ran at 0.5 to 2 times the true rate.
   bool clocks_jumped() const { return clocks_jumped_; }
+  // True if a cluster's only voter was cloned. If the two can't reach each other, both are complete clusters.
+  bool may_have_twin() const { return may_have_twin_; }
 
  private:
   enum class Disk : uint8_t { good, slow, hung };
@@ -207,6 +209,7 @@ class Nemesis {
   EnumSet<FaultKind> injected_;
   uint64_t faults_ = 0;
   bool clocks_jumped_ = false;
+  bool may_have_twin_ = false;
   bool over_ = false;
 };
 

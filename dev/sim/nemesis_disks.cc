@@ -502,6 +502,7 @@ void Nemesis::start_clones() {
         clones_.size() >= kClonesMax)
       continue;
     note(FaultKind::clone, is_staging ? "a staging clone starts" : "a clone starts", machine->name());
+    may_have_twin_ |= !is_staging && machine->member().info().cluster()->voters() == std::vector{machine->id()};
     Machine& clone = *clones_.emplace_back(
         machine->make_clone({static_cast<uint32_t>(machines_.size() + clones_.size())}, is_staging));
     if (random_.chance(1, 2)) network_.block(clone.address(), machine->address());  // so only the peers can tell

@@ -338,6 +338,10 @@ void Simulation::judge() {
 
 void Simulation::watch_backup() {
   require(backup_->check_members(machines_), "backup");
+  // If twins have both written to the repository, the operator must choose one.
+  for (const auto& machine : machines_)
+    if (nemesis_->may_have_twin() && machine->serving() && machine->uploader().state().is_contested)
+      machine->uploader().request(backup::BackupAction::adopt).IgnoreError();
   scheduler_.after(seconds(1), [this] { watch_backup(); });
 }
 
