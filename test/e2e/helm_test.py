@@ -227,7 +227,13 @@ class WithoutNode(ChartCase):
             self.assertRegex(self.sync("--dry-run=server").stderr, "(?s)StatefulSet.*(updates to statefulset spec|field is immutable)" if values
                              else '(?s)"holdfast-client-cert" is invalid.*field is immutable')
             self.assertEqual(state(), before)
+            self.first_pod()
             self.helm("uninstall", "holdfast")
+            if values:  # the claim's clients already have a URL
+                self.assertIn("http://", self.install().stdout)
+                self.helm("uninstall", "holdfast")
+                self.kubectl("delete", "pvc", "--all", "--wait=false")
+                harness_wait(lambda: not self.api.call("GET", "persistentvolumeclaims/data-holdfast-0"), TIMEOUT, self.api.logs)
         self.install()
         self.assertEqual(state()[1], before[1])
 
