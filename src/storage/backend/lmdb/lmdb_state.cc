@@ -145,7 +145,7 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
     // A corrupt meta page may lead to any leaf. So both must agree that the file is another program's.
     if (absl::IsFailedPrecondition(status)) {
       ++foreign;
-      const bool both_agree = foreign == 2 && other->transaction == meta->transaction + 1;
+      const bool both_agree = foreign == 2 && meta && other && other->transaction == meta->transaction + 1;
       if (both_agree || (other && other->main.root == kNoPage)) return status;
       refusal = status;
       status = corrupt_page(slot, "leads to no list of buckets");
