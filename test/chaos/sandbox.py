@@ -37,7 +37,8 @@ def guard(command):
     environment["TMPDIR"] = "/run"
     child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=environment)
     try:
-        select.select([sys.stdin, os.pidfd_open(child.pid)], [], [])
+        while child.poll() is None and not select.select([sys.stdin], [], [], 0.1)[0]:  # not every Python has os.pidfd_open
+            pass
     finally:
         child.kill()
         disk.thaw_all()  # the child may be waiting for a frozen disk
