@@ -112,7 +112,6 @@ class FailingFileSystem final : public env::FileSystem {
     const absl::Status s = failure_.next("stat", path);
     return s.ok() ? files_.is_directory(path) : s;
   }
-  std::string boot_id() const override { return files_.boot_id(); }
 
  private:
   class File final : public env::File {

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/url.h"
 #include "fmt/format.h"
 #include "grpc/grpc_wire.h"
 #include "grpc/http2_fields.h"
@@ -85,6 +86,7 @@ UnaryPipeProtocol::Call* UnaryPipeProtocol::find(uint32_t stream) {
 
 bool UnaryPipeProtocol::call(std::string_view request, env::Instant began) {
   CHECK(request.size() <= kPipeRequestBytesMax, "a request of {} bytes", request.size());
+  if (next_stream_ > INT32_MAX) fail("a connection has used all 2^30 stream IDs; use more connections");
   const auto size = static_cast<int64_t>(grpc::MessageReader::kPrefixBytes + request.size());
   Call& call = calls_[next_stream_ / 2 % kCallsMax];
   short_of_window_ = window_ < size || call.open;

@@ -50,8 +50,13 @@ struct GrpcClient::Session::Callbacks {
     if (Stream* s = stream(session, id)) s->on_closed(error);
     return 0;
   }
-  static int frame(nghttp2_session*, const nghttp2_frame* frame, void* user) {
-    if (frame->hd.type == NGHTTP2_GOAWAY) self(user).going_away_ = true;
+  static int frame(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
+    const bool is_response = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
+    if (is_response && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0)
+      if (Stream* s = stream(session, frame->hd.stream_id)) s->on_response_end();
+    if (frame->hd.type == NGHTTP2_GOAWAY &&
+        bytes_view(frame->goaway.opaque_data, frame->goaway.opaque_data_len) == "too_many_pings")
+      self(user).core_.ping_less_often();
     if (frame->hd.type == NGHTTP2_SETTINGS && !self(user).greeted_) {
       self(user).greeted_ = true;
       self(user).core_.on_greeting();
@@ -111,7 +116,7 @@ void GrpcClient::Session::check_silence() {
     connection_.close_now();
     return;
   }
-  if (now < last_heard_ + options.ping_after_idle || (core_.size() == 0 && !options.ping_without_calls)) {
+  if (now < last_heard_ + options.ping_after_idle || (calls == 0 && !options.ping_without_calls)) {
     watch_silence(std::max(last_heard_, now - options.ping_after_idle / 2) + options.ping_after_idle);
     return;
   }
@@ -145,6 +150,13 @@ bool GrpcClient::Session::produce(std::string& out, size_t limit) {
   return out.size() >= limit;
 }
 
+// The server has no reason to close a connection whose stream IDs are used up.
+bool GrpcClient::Session::finished() const {
+  if (failed_) return true;
+  if (nghttp2_session_want_write(session_) != 0) return false;
+  return nghttp2_session_want_read(session_) == 0 || (calls == 0 && !usable());
+}
+
 void GrpcClient::Session::on_closed() {
   failed_ = true;
   const std::string& refused = connection_.tls_error();
@@ -167,8 +179,12 @@ void GrpcClient::Core::add(std::shared_ptr<Stream> stream) {
     });
   }
   streams_.push_back(stream);
+  submit(*stream);
+}
+
+void GrpcClient::Core::submit(Stream& stream) {
   if (session_ && session_->usable()) {
-    if (!stream->submit(*session_)) stream->cancel();
+    stream.submit(*session_);
   } else {
     open_link();
   }
@@ -224,9 +240,8 @@ void GrpcClient::Core::on_connected(const absl::Status& status) {
   auto session = std::make_unique<Session>(*this, link_.connection());
   session_ = session.get();
   link_.connection().start(std::move(session));
-  auto waiting = streams_;
-  for (auto& stream : waiting)
-    if (stream->core_ && !stream->session_ && !stream->submit(*session_)) stream->cancel();
+  for (const auto& stream : streams_)
+    if (!stream->session_) submit(*stream);
   // A server that sends GOAWAY again and again must not use up the file descriptors.
   constexpr size_t kDrainingMax = 16;
   if (draining_.size() > kDrainingMax) draining_.front().second->close_now();
@@ -237,7 +252,7 @@ void GrpcClient::Core::session_lost(Session& session, const absl::Status& why) {
   std::erase_if(draining_, [&](const auto& earlier) { return earlier.first == &session; });
   for (auto& stream : std::vector(streams_)) {
     if (stream->session_ != &session) continue;
-    stream->session_ = nullptr;
+    stream->leave_session();
     stream->finish(why);
   }
   if (!session_ && !link_.opening()) notify_connecting(why);

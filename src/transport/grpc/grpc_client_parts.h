@@ -4,6 +4,8 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include <algorithm>
+#include <chrono>
 #include <memory>
 #include <optional>
 #include <string>
@@ -45,13 +47,15 @@ class GrpcClient::Stream final : public ClientCall, public std::enable_shared_fr
     return std::string(*value);
   }
 
-  // Opens an HTTP/2 stream on `session` and queues the request headers. Returns false if nghttp2 refuses.
-  bool submit(Session& session);
+  // Opens an HTTP/2 stream on `session` and queues the request headers. The session must be usable().
+  void submit(Session& session);
   void on_header(std::string_view name, std::string_view value);
   void on_data(std::string_view bytes);
   // Returns the flow-control credit to grant for `size` received bytes: `size`, or 0 while paused. resume() grants what
   // was withheld.
   size_t window_increment(size_t size);
+  // The server has sent END_STREAM. Finishes the call, even if the request is still open.
+  void on_response_end();
   // nghttp2 has closed the stream with this HTTP/2 error code. Finishes the call.
   void on_closed(uint32_t error);
   // Returns the payload size of the next DATA frame, at most `max` (nghttp2_data_source_read_callback).
@@ -67,6 +71,7 @@ class GrpcClient::Stream final : public ClientCall, public std::enable_shared_fr
  private:
   friend class Core;
   void continue_sending();
+  void leave_session();
   absl::Status final_status(uint32_t error) const;
 
   Core* core_;  // null once finished
@@ -81,6 +86,7 @@ class GrpcClient::Stream final : public ClientCall, public std::enable_shared_fr
   absl::Status read_error_;
   GrpcOutbox outbox_;
   bool half_closed_ = false;
+  bool response_ended_ = false;
   bool closed_ = false;  // by nghttp2, which has forgotten the stream
   bool deferred_ = false;
   bool above_low_water_ = false;
@@ -98,18 +104,18 @@ class GrpcClient::Session final : public net::Protocol {
 
   void on_input(std::string_view bytes) override;
   bool produce(std::string& out, size_t limit) override;
-  bool finished() const override {
-    return failed_ || (!nghttp2_session_want_read(session_) && !nghttp2_session_want_write(session_));
-  }
+  bool finished() const override;
   void drain() override { failed_ = true; }
   void on_closed() override;
 
   nghttp2_session* get() { return session_; }
   void flush_soon() { connection_.flush_soon(); }
-  // True if new calls may start: the session hasn't failed, and the server hasn't sent GOAWAY.
-  bool usable() const { return !failed_ && !going_away_; }
+  // True if new calls may start: the session hasn't failed, the server hasn't sent GOAWAY, and a stream ID is left.
+  bool usable() const { return !failed_ && nghttp2_session_check_request_allowed(session_) != 0; }
   // True once the server's first SETTINGS frame (its "greeting") has arrived.
   bool greeted() const { return greeted_; }
+
+  size_t calls = 0;  // submitted and not finished
 
  private:
   struct Callbacks;
@@ -126,7 +132,6 @@ class GrpcClient::Session final : public net::Protocol {
   std::string* out_ = nullptr;
   size_t out_limit_ = 0;
   bool failed_ = false;
-  bool going_away_ = false;
   bool greeted_ = false;  // the server's settings have arrived
 };
 
@@ -148,6 +153,8 @@ class GrpcClient::Core : public std::enable_shared_from_this<Core> {
   void on_greeting();
   // Called when the connection of `session` has closed. Fails its calls with `why`.
   void session_lost(Session& session, const absl::Status& why);
+  // Called when a server has complained about pings. Doubles their interval, as grpc-go does.
+  void ping_less_often() { options_.ping_after_idle = std::min(2 * options_.ping_after_idle, kPingIntervalMax); }
   // Closes all connections permanently, and drops the open calls without on_finished().
   void shut();
 
@@ -157,6 +164,10 @@ class GrpcClient::Core : public std::enable_shared_from_this<Core> {
   bool connected() const { return session_ != nullptr && session_->usable() && session_->greeted(); }
 
  private:
+  static constexpr env::Duration kPingIntervalMax = std::chrono::hours(24);
+
+  // Gives the call to the session, or lets it wait for the next one.
+  void submit(Stream& stream);
   void open_link();
   void notify_connecting(const absl::Status& status);
   void on_connected(const absl::Status& status);
@@ -167,7 +178,7 @@ class GrpcClient::Core : public std::enable_shared_from_this<Core> {
   net::ClientLink link_;
   Session* session_ = nullptr;
   std::vector<std::shared_ptr<Stream>> streams_;  // shared with the calls' owners
-  // Earlier connections whose calls continue after GOAWAY, oldest first. Shared with link_ until it has a new one.
+  // Unusable connections whose calls continue, oldest first. Shared with link_ until it has a new one.
   std::vector<std::pair<Session*, std::shared_ptr<net::Connection>>> draining_;
   std::vector<UniqueFunction<void(const absl::Status&)>> connecting_;
   env::TimerId greeting_timer_ = 0;

@@ -1,6 +1,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "base/url.h"
@@ -27,9 +28,16 @@ StatusCode code_for_http(std::string_view status) {
   return StatusCode::kUnknown;
 }
 
+// Status code of a call that the server has reset (grpc/doc/PROTOCOL-HTTP2.md, "Errors").
+StatusCode code_for_reset(uint32_t error) {
+  if (error == NGHTTP2_ENHANCE_YOUR_CALM) return StatusCode::kResourceExhausted;
+  if (error == NGHTTP2_INADEQUATE_SECURITY) return StatusCode::kPermissionDenied;
+  return StatusCode::kInternal;
+}
+
 }  // namespace
 
-bool GrpcClient::Stream::submit(Session& session) {
+void GrpcClient::Stream::submit(Session& session) {
   std::vector<nghttp2_nv> list;
   list.reserve(kFieldsOfCall + options_.metadata.size());
   list.push_back(fixed_field(":method", "POST"));
@@ -57,11 +65,13 @@ bool GrpcClient::Stream::submit(Session& session) {
   fields_.fields.reserve(kResponseFields);
   fields_.text.reserve(kResponseFieldBytes);
   id = nghttp2_submit_request(session.get(), nullptr, list.data(), list.size(), &provider, this);
-  if (id < 0) return false;
+  CHECK(id > 0, "nghttp2: {}", nghttp2_strerror(id));
   session_ = &session;
+  ++session.calls;
   session.flush_soon();
-  return true;
 }
+
+void GrpcClient::Stream::leave_session() { --std::exchange(session_, nullptr)->calls; }
 
 void GrpcClient::Stream::write(OutMessage message) {
   if (!core_ || half_closed_) return;
@@ -163,12 +173,19 @@ absl::Status GrpcClient::Stream::final_status(uint32_t error) const {
   if (error == NGHTTP2_CANCEL) return make_status(StatusCode::kCancelled, "stream cancelled by the server");
   if (error == NGHTTP2_NO_ERROR && http != "200")
     return make_status(code_for_http(http), fmt::format("unexpected HTTP status code received from server: {}", http));
-  return make_status(StatusCode::kInternal,
+  if (response_ended_) return make_status(StatusCode::kInternal, "server closed the stream without sending trailers");
+  return make_status(code_for_reset(error),
                      fmt::format("stream terminated by RST_STREAM with error code: {}", nghttp2_http2_strerror(error)));
 }
 
+// A server needn't reset the stream after its trailers. If the request is complete, on_closed() follows at once.
+void GrpcClient::Stream::on_response_end() {
+  response_ended_ = true;
+  if (nghttp2_session_get_stream_local_close(session_->get(), id) == 0) finish(final_status(NGHTTP2_NO_ERROR));
+}
+
 void GrpcClient::Stream::on_closed(uint32_t error) {
-  session_ = nullptr;
+  leave_session();
   closed_ = true;
   finish(final_status(error));
 }
@@ -182,7 +199,7 @@ void GrpcClient::Stream::finish(const absl::Status& status) {
     nghttp2_session_set_stream_user_data(session_->get(), id, nullptr);
     nghttp2_submit_rst_stream(session_->get(), NGHTTP2_FLAG_NONE, id, NGHTTP2_CANCEL);
     session_->flush_soon();
-    session_ = nullptr;
+    leave_session();
   }
   auto events = std::move(events_);
   // nghttp2 may use this object as a data source until the reset is sent.

@@ -28,6 +28,9 @@ class GrpcRequestHead {
   // Frees the memory of large fields.
   void trim();
   bool too_long() const { return list_bytes_ > max_list_bytes_; }
+  // True if a field has a forbidden character, name or position (RFC 9113 8.2, 8.3; GEN-19). Must be called
+  // before the "-bin" fields are decoded.
+  bool malformed() const;
   // True if the content type is gRPC's. The request may still be invalid.
   bool grpc() const;
   const std::string& path() const { return path_; }
@@ -44,11 +47,12 @@ class GrpcRequestHead {
     const GrpcServer::Method* method = nullptr;
     std::optional<env::Instant> deadline;
   };
-  // HostCheck::yes: the request must have exactly one host (GEN-17).
-  enum class HostCheck : uint8_t { no, yes };
+  // What reads the request in etcd: net/http under TLS, otherwise grpc-go. Only the latter requires exactly one host
+  // (GEN-17), and refuses an empty grpc-timeout.
+  enum class Parser : uint8_t { net_http, grpc_go };
   // Runs all checks and looks up the method. grpc-timeout counts from `arrived`. If `server` is null, the port serves
   // no gRPC, and the result is HTTP status 415.
-  ValidationResult judge(const GrpcServer* server, HostCheck host, env::Instant arrived);
+  ValidationResult judge(const GrpcServer* server, Parser parser, env::Instant arrived);
 
   // The first part of judge(): checks only content-type, grpc-timeout and the "-bin" fields, whose base64 values it
   // decodes in place.
@@ -56,6 +60,7 @@ class GrpcRequestHead {
 
  private:
   void add_pseudo(std::string_view name, std::string_view value);
+  void check_unusual(std::string_view value, std::string_view usual);
   absl::Status decode_binary_fields();
   absl::Status check_host() const;
 
@@ -67,8 +72,10 @@ class GrpcRequestHead {
   HeaderFields fields_;
   size_t max_list_bytes_ = 0;
   size_t list_bytes_ = 0;
-  int authorities_ = 0;  // fields ":authority"
-  int hosts_ = 0;        // fields "host"
+  int hosts_ = 0;      // fields "host"
+  unsigned seen_ = 0;  // one bit for each pseudo-header field, and one for all other fields
+  bool has_timeout_ = false;
+  bool malformed_ = false;
   bool has_binary_ = false;
 };
 

@@ -143,6 +143,7 @@ class GrpcStream final : public CallTransport {
   PiecesTurn pieces_turn_ = PiecesTurn::none;
   GrpcOutbox outbox_;
   bool trailers_behind_data_ = false;  // see append_ok_trailers()
+  uint64_t table_size_changes_ = 0;    // of the session, when the headers were submitted
   absl::Status status_;
   std::vector<Call::ExtraField> headers_, trailers_;
   // Bytes that this stream has added to the session's counters.

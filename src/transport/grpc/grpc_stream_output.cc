@@ -183,6 +183,7 @@ void GrpcStream::submit_headers() {
                               nghttp2_data_source* source,
                               void*) -> ssize_t { return static_cast<GrpcStream*>(source->ptr)->produce(max, flags); };
   response_state_ = ResponseState::headers_sent;
+  table_size_changes_ = session_.table_size_changes();
   nghttp2_submit_response(session_.nghttp2(), id_, fields.data(), fields.size(), &provider);
   session_.flush_soon();
 }
@@ -245,7 +246,7 @@ ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
   size_t size = outbox_.ready_bytes(max);
   if (size == outbox_.bytes() && finishing_) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
-    if (size != 0 && status_.ok() && trailers_.empty()) {
+    if (size != 0 && status_.ok() && trailers_.empty() && table_size_changes_ == session_.table_size_changes()) {
       trailers_behind_data_ = true;
       response_state_ = ResponseState::ended;
     } else {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <cstring>
+#include <span>
 #include <utility>
 
 #include "base/check.h"
@@ -134,7 +135,7 @@ Http2Session::Http2Session(const Parts& parts)
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
   // Old Go clients send a whole URL as :authority ("http://127.0.0.1:2379"). nghttp2's check rejects that with a stream
-  // error; grpc-go accepts it. Http2Stream checks the relevant fields: content type, method, path.
+  // error; grpc-go accepts it. GrpcRequestHead checks the fields instead.
   nghttp2_option_set_no_http_messaging(option, 1);
   nghttp2_option_set_max_outbound_ack(option, kAcksWaitingMax);
   nghttp2_option_set_max_settings(option, kSettingsPerFrameMax);
@@ -270,6 +271,8 @@ void Http2Session::on_frame(const nghttp2_frame& frame) {
       return;
     case NGHTTP2_SETTINGS:
       if (frame.hd.flags & NGHTTP2_FLAG_ACK) throttle_.on_settings_acknowledged();
+      for (const nghttp2_settings_entry& setting : std::span(frame.settings.iv, frame.settings.niv))
+        if (setting.settings_id == NGHTTP2_SETTINGS_HEADER_TABLE_SIZE) ++table_size_changes_;
       return;
     case NGHTTP2_PING:
       on_ping(frame);

@@ -76,6 +76,9 @@ class Http2Session final : public net::Protocol {
   const http::HttpOptions& http_options() const { return http_options_; }
   Http2DelayedCalls& delayed() { return delayed_; }
   void flush_soon() { connection_.flush_soon(); }
+  // How often the client has set the size of the HPACK table. After each time, nghttp2 must encode the next header
+  // block, because that has to confirm the size (RFC 7541 4.2).
+  uint64_t table_size_changes() const { return table_size_changes_; }
   // Sends RST_STREAM with the HTTP/2 error `code`.
   void reset_stream(int32_t id, uint32_t code);
   // Grants the client flow-control credit for `size` bytes of stream `id`, for which it was withheld earlier.
@@ -155,6 +158,7 @@ class Http2Session final : public net::Protocol {
   std::string* out_ = nullptr;                                    // during produce()
   size_t out_limit_ = 0;
   bool pieces_paused_ = false;
+  uint64_t table_size_changes_ = 0;
 
   // Memory that the peer's requests occupy.
   HeldBytes held_;

@@ -25,14 +25,15 @@ void Http2Stream::begin(int32_t id) {
 
 void Http2Stream::on_headers_done() {
   if (head_.too_long()) return session_.reset_stream(id_, NGHTTP2_FRAME_SIZE_ERROR);  // as grpc-go
+  if (head_.malformed()) return session_.reset_stream(id_, NGHTTP2_PROTOCOL_ERROR);
   if (session_.account_head(accounted_head_, head_.list_bytes()) > kHeadBytesMax)
     return session_.reset_stream(id_, NGHTTP2_REFUSED_STREAM);
   const bool http = session_.serves_http();
   if (http && (session_.grpc() == nullptr || !head_.grpc())) return serve_http();
-  using HostCheck = GrpcRequestHead::HostCheck;
+  using Parser = GrpcRequestHead::Parser;
   const env::Instant arrived = session_.thread().now();
   const GrpcRequestHead::ValidationResult judgement =
-      head_.judge(session_.grpc(), http ? HostCheck::no : HostCheck::yes, arrived);
+      head_.judge(session_.grpc(), http ? Parser::net_http : Parser::grpc_go, arrived);
   if (judgement.status.ok()) {
     receiver_ = Receiver::grpc;
     return grpc_.start(judgement, arrived);

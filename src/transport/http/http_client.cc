@@ -76,7 +76,8 @@ class HttpClient::Core : public std::enable_shared_from_this<Core> {
       : thread_(thread),
         options_(std::move(options)),
         link_(thread, {options_.address, options_.port, options_.unix_path, options_.local_address, options_.tls,
-                       options_.connect_timeout, options_.tls.has_value(), options_.accepts_stale_address}) {
+                       options_.connect_timeout, options_.tls.has_value(), options_.accepts_stale_address,
+                       std::max(options_.write_timeout, net::kDeadServerTimeout)}) {
     if (options_.host.empty()) options_.host = fmt::format("{}:{}", options_.address, options_.port);
   }
   void add(std::unique_ptr<Exchange> exchange);

@@ -26,7 +26,7 @@ struct HttpClientOptions {
   std::optional<tls::TlsClientOptions> tls;
   env::Duration connect_timeout = std::chrono::seconds(5);
   bool accepts_stale_address = false;  // see net::DialTarget
-  // Closes the connection if the server accepts no output for this long (0: never).
+  // Closes the connection if the server accepts no output for this long. 0: after net::kDeadServerTimeout.
   env::Duration write_timeout{};
   size_t max_header_bytes = 64 * 1024;
   // Limit for buffered responses. Responses in pieces may have any length.

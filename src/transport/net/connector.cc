@@ -18,6 +18,7 @@ void ClientLink::open(std::shared_ptr<void> owner, UniqueFunction<void(const abs
   }
   DialTarget target{server_.address, server_.port, server_.unix_path, server_.local_address, {}, server_.timeout};
   target.accepts_stale_address = server_.accepts_stale_address;
+  target.dead_server_timeout = server_.dead_server_timeout;
   if (server_.uses_https_proxy && server_.unix_path.empty())
     target.proxy = find_https_proxy(server_.address, server_.port);
   dial(thread_.context(), std::move(target), [this, owner](const absl::Status& status, StreamSocket socket) {

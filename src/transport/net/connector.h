@@ -30,6 +30,7 @@ class ClientLink {
     env::Duration timeout;               // for dial(); the TLS handshake gets a separate timeout of this length
     bool uses_https_proxy = true;        // if the environment names one for this server
     bool accepts_stale_address = false;  // see DialTarget
+    env::Duration dead_server_timeout = kDeadServerTimeout;
   };
 
   ClientLink(IoThread& thread, Server server);

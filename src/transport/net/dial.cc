@@ -14,6 +14,7 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "net/resolver.h"
+#include "net/tcp_keepalive.h"
 
 namespace holdfast::net {
 namespace {
@@ -128,6 +129,7 @@ class Dial : public std::enable_shared_from_this<Dial> {
     if (!error) {
       connected_ = std::move(socket);
       stop_racing();
+      require_acknowledgements(connected_.native_handle(), target_.dead_server_timeout);
       return target_.proxy ? request_tunnel(target_.proxy->connect_request(server())) : finish(absl::OkStatus());
     }
     // An address of a family that this machine can't reach says nothing about the server.

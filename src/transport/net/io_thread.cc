@@ -14,8 +14,8 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/heap.h"
 #include "base/mutex.h"
+#include "net/timer_heap.h"
 
 namespace holdfast::net {
 
@@ -92,35 +92,8 @@ class IoThread::Inbox {
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
-// An indexed binary heap. Every gRPC call with a deadline sets and cancels a timer, so cancelled timers must be removed
-// immediately.
-class IoThread::Timers {
+class IoThread::Timers : public TimerHeap {
  public:
-  env::TimerId add(env::Instant when, Task task) {
-    uint32_t slot;
-    if (free_.empty()) {
-      slot = static_cast<uint32_t>(nodes_.size());
-      nodes_.emplace_back();
-    } else {
-      slot = free_.back();
-      free_.pop_back();
-    }
-    Node& node = nodes_[slot];
-    node.task = std::move(task);
-    heap_.push({when, slot});
-    return (uint64_t{node.generation} << 32) | (slot + 1);
-  }
-  void remove(env::TimerId id) {
-    uint32_t slot = static_cast<uint32_t>(id) - 1;
-    if (slot >= nodes_.size()) return;
-    Node& node = nodes_[slot];
-    if (node.generation != (id >> 32) || node.position == kNotInHeap) return;
-    Task dropped = take_out(slot);
-  }
-  bool empty() const { return heap_.empty(); }
-  env::Instant earliest() const { return heap_.front().when; }
-  Task pop() { return take_out(heap_.front().slot); }
-
   // Timers that other threads set have ids of their own; see IoThread::post_at.
   void add_remote(env::TimerId remote, env::Instant when, Task task) {
     if (cancelled_early_.erase(remote) != 0) return;
@@ -150,34 +123,6 @@ class IoThread::Timers {
   std::atomic<uint64_t> remote_ids{0};
 
  private:
-  static constexpr size_t kNotInHeap = SIZE_MAX;
-  struct Node {
-    Task task;
-    uint32_t generation = 0;  // 31 bits are used
-    size_t position = kNotInHeap;
-  };
-  struct Entry {
-    env::Instant when;
-    uint32_t slot;
-  };
-  struct ByTime {
-    bool less(const Entry& a, const Entry& b) const { return a.when < b.when; }
-    void moved(const Entry& entry, size_t position) const { (*nodes)[entry.slot].position = position; }
-    std::vector<Node>* nodes;
-  };
-
-  Task take_out(uint32_t slot) {
-    Node& node = nodes_[slot];
-    heap_.erase(node.position);
-    node.position = kNotInHeap;
-    node.generation = (node.generation + 1) & 0x7fffffff;
-    free_.push_back(slot);
-    return std::move(node.task);
-  }
-
-  std::vector<Node> nodes_;
-  IndexedHeap<Entry, ByTime> heap_{ByTime{&nodes_}};
-  std::vector<uint32_t> free_;
   std::unordered_map<env::TimerId, env::TimerId> remote_;
   std::unordered_map<env::TimerId, uint64_t> cancelled_early_;
 };

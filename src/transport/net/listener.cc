@@ -21,6 +21,7 @@
 #include "fmt/format.h"
 #include "net/addresses.h"
 #include "net/connection.h"
+#include "net/tcp_keepalive.h"
 #include "tls/tls.h"
 
 namespace holdfast::net {
@@ -359,14 +360,7 @@ void Listener::Core::pause_accepting(const error_code& error) {
 void Listener::Core::serve(size_t thread_index, StreamSocket socket,
                            const std::shared_ptr<limits::ClientQuota::Ticket>& ticket) {
   if (state_ != State::open) return;
-  error_code ignored;
-  if (auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.tcp_keepalive).count(); seconds > 0) {
-    using Idle = boost::asio::detail::socket_option::integer<IPPROTO_TCP, TCP_KEEPIDLE>;
-    using Interval = boost::asio::detail::socket_option::integer<IPPROTO_TCP, TCP_KEEPINTVL>;
-    socket.set_option(boost::asio::socket_base::keep_alive(true), ignored);
-    socket.set_option(Idle(static_cast<int>(seconds)), ignored);
-    socket.set_option(Interval(static_cast<int>(seconds)), ignored);
-  }
+  if (options_.tcp_keepalive.count() > 0) enable_keepalive(socket.native_handle(), options_.tcp_keepalive);
   auto connection = std::make_shared<Connection>(
       Connection::Parts{.thread = pool_.at(thread_index),
                         .counters = counters_,

@@ -459,12 +459,6 @@ absl::StatusOr<env::DiskSpace> PosixFileSystem::disk_space(const std::string& pa
   return env::DiskSpace{uint64_t{space.f_blocks} * space.f_frsize, uint64_t{space.f_bavail} * space.f_frsize};
 }
 
-std::string PosixFileSystem::boot_id() const {
-  std::string id;
-  std::ifstream("/proc/sys/kernel/random/boot_id") >> id;
-  return id;
-}
-
 namespace {
 
 constexpr int kEntriesMax = 10'000;

@@ -31,7 +31,6 @@ class PosixFileSystem final : public env::FileSystem {
   absl::StatusOr<bool> exists(const std::string& path) override;
   absl::StatusOr<bool> is_directory(const std::string& path) override;
   absl::StatusOr<env::DiskSpace> disk_space(const std::string& path) override;
-  std::string boot_id() const override;
 };
 
 // True for paths such as /dev/stdout or /dev/fd/3, which refer to an already open descriptor. Callers must not rename,

@@ -257,8 +257,8 @@ void forget_errors() {
 }
 }  // namespace
 
-TlsFilter::TlsFilter(std::shared_ptr<TlsContext> context)
-    : context_(std::move(context)), ssl_(SSL_new(context_->context_)) {
+TlsFilter::TlsFilter(std::shared_ptr<TlsContext> context, uint64_t bytes_per_key)
+    : context_(std::move(context)), ssl_(SSL_new(context_->context_)), bytes_per_key_(bytes_per_key) {
   CHECK(ssl_ != nullptr, "out of memory for TLS");
   SSL_set_app_data(ssl_, this);
   SSL_set_msg_callback(ssl_, &TlsFilter::on_record);
@@ -353,6 +353,10 @@ TlsFilter::Outcome TlsFilter::feed(std::string_view cipher, char* buffer, size_t
 TlsFilter::Outcome TlsFilter::encrypt(std::string_view plain, std::string& cipher) {
   if (!plain.empty() && (has_expired() || is_revoked())) return Outcome::failed;
   if (!plain.empty()) forget_errors();
+  if (!plain.empty() && bytes_with_key_ >= bytes_per_key_ && SSL_version(ssl_) == TLS1_3_VERSION) {
+    SSL_key_update(ssl_, SSL_KEY_UPDATE_NOT_REQUESTED);  // sent by SSL_write()
+    bytes_with_key_ = 0;
+  }
   while (!plain.empty()) {
     int size = SSL_write(ssl_, plain.data(), static_cast<int>(plain.size()));
     if (size <= 0) {
@@ -366,6 +370,7 @@ TlsFilter::Outcome TlsFilter::encrypt(std::string_view plain, std::string& ciphe
     size_t at = cipher.size();
     cipher.resize(at + waiting);
     BIO_read(out, cipher.data() + at, static_cast<int>(waiting));
+    bytes_with_key_ += waiting;
   }
   return Outcome::open;
 }

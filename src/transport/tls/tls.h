@@ -106,7 +106,9 @@ class TlsContext {
 // The TLS state of one connection.
 class TlsFilter {
  public:
-  explicit TlsFilter(std::shared_ptr<TlsContext> context);
+  // With TLS 1.3, the sending key is replaced after `bytes_per_key`. AES-GCM is safe for 2^24.5 records of 16 KiB (RFC
+  // 8446 5.5), and OpenSSL doesn't count them.
+  explicit TlsFilter(std::shared_ptr<TlsContext> context, uint64_t bytes_per_key = uint64_t{1} << 38);
   ~TlsFilter();
 
   enum class Outcome : uint8_t { open, closed, failed };
@@ -147,6 +149,8 @@ class TlsFilter {
 
   std::shared_ptr<TlsContext> context_;  // shared with the other connections
   SSL* ssl_;
+  const uint64_t bytes_per_key_;
+  uint64_t bytes_with_key_ = 0;  // sent since the last key update
   bool established_ = false;
   std::optional<int64_t> expiry_;
   int useless_records_ = 0;          // in a row

@@ -1,9 +1,11 @@
 // Tests the gRPC server with our own client and with raw frames.
 #include <gtest/gtest.h>
 
+#include <cctype>
 #include <thread>
 
 #include "base/errors.h"
+#include "grpc/grpc_request_head.h"
 #include "grpc/grpc_wire.h"
 #include "test/transport/grpc/client_fixture.h"
 
@@ -87,8 +89,13 @@ TEST_F(GrpcServerTest, AnUnreadableResponseIsAnErrorDespiteTheServersOk) {
                "grpc: received message larger than max (3 vs. 2)");
 }
 
-// Makes a call to a server that responds with these frames.
-CallResult call_responded_with(const std::string& frames) {
+std::string reset_frame(uint32_t error) {
+  return h2_frame(NGHTTP2_RST_STREAM, 0, 1, std::string(3, '\0') + static_cast<char>(error));
+}
+
+// Makes a call to a server that responds with these frames, and then passes its socket to `afterwards`.
+CallResult call_responded_with(const std::string& frames, const std::function<CallResult(uint16_t)>& call,
+                               const std::function<void(RawSocket&)>& afterwards) {
   const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address{.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
   socklen_t size = sizeof address;
@@ -101,9 +108,64 @@ CallResult call_responded_with(const std::string& frames) {
     socket.send(h2_settings());
     socket.read_until("the request");
     socket.send(frames);
-    socket.read_all();
+    afterwards(socket);
   });
-  return BlockingGrpc(ntohs(address.sin_port)).unary("/test.Echo/Unary", "the request");
+  return call(ntohs(address.sin_port));
+}
+
+CallResult call_responded_with(const std::string& frames) {
+  return call_responded_with(
+      frames, [](uint16_t port) { return BlockingGrpc(port).unary("/test.Echo/Unary", "the request"); },
+      [](RawSocket& socket) { socket.read_all(); });
+}
+
+TEST_F(GrpcServerTest, TheClientEndsAnOpenRequestWithTheResponse) {
+  struct End final : ClientCallEvents {
+    void on_message(std::string_view) override {}
+    void on_finished(const absl::Status& status) override { ended.set_value(status); }
+    std::promise<absl::Status> ended;
+  };
+  const auto watch = [](const std::string& frames) {
+    std::promise<void> was_reset;
+    const auto call = [&](uint16_t port) {
+      BlockingGrpc watcher(port);
+      auto end = std::make_unique<End>();
+      auto status = end->ended.get_future();
+      watcher.run([&] { watcher.client().start("/test.Echo/Bidi", {}, std::move(end))->write("the request"); });
+      was_reset.get_future().wait();
+      return CallResult{status.get()};
+    };
+    return call_responded_with(frames, call, [&](RawSocket& socket) {
+      EXPECT_TRUE(socket.read_until(reset_frame(NGHTTP2_CANCEL)).contains(reset_frame(NGHTTP2_CANCEL)));
+      was_reset.set_value();
+    });
+  };
+  const std::string ok = h2_literal(":status", "200");
+  const std::string refusal = h2_literal("grpc-status", "7") + h2_literal("grpc-message", "no");
+  expect_error(watch(h2_frame(1, 5, 1, ok + refusal)), StatusCode::kPermissionDenied, "no");
+  expect_error(watch(h2_frame(1, 4, 1, ok) + h2_frame(1, 5, 1, refusal)), StatusCode::kPermissionDenied, "no");
+  expect_error(watch(h2_frame(1, 4, 1, ok) + h2_frame(0, 1, 1, "")), StatusCode::kInternal,
+               "server closed the stream without sending trailers");
+  expect_error(watch(h2_frame(1, 5, 1, h2_literal(":status", "502"))), StatusCode::kUnavailable,
+               "unexpected HTTP status code received from server: 502");
+}
+
+TEST(GrpcClientErrors, ResetsHaveTheCodesOfTheProtocol) {
+  const auto code = [](uint32_t error) { return call_responded_with(reset_frame(error)).status.code(); };
+  EXPECT_EQ(code(NGHTTP2_ENHANCE_YOUR_CALM), StatusCode::kResourceExhausted);
+  EXPECT_EQ(code(NGHTTP2_INADEQUATE_SECURITY), StatusCode::kPermissionDenied);
+  EXPECT_EQ(code(NGHTTP2_REFUSED_STREAM), StatusCode::kUnavailable);
+  EXPECT_EQ(code(NGHTTP2_CANCEL), StatusCode::kCancelled);
+  EXPECT_EQ(code(NGHTTP2_PROTOCOL_ERROR), StatusCode::kInternal);
+}
+
+TEST(GrpcClientErrors, PingsSlowDownUntilTheServerAcceptsThem) {
+  const EchoServer server(1, {}, {.keepalive = {.min_ping_interval = 8ms}});
+  BlockingGrpc client({.port = server.listener->port(), .ping_after_idle = 1ms});
+  int refusals = 0;
+  while (refusals < 10 && absl::IsUnavailable(client.unary("/test.Echo/Hang", "", {.timeout = 300ms}).status))
+    ++refusals;
+  EXPECT_LT(refusals, 10);
 }
 
 TEST_F(GrpcServerTest, TheClientReportsBodiesThatAreNoMessages) {
@@ -238,6 +300,8 @@ TEST_F(GrpcServerTest, NonGrpcRequests) {
               "Received a HEADERS frame with :method \"GET\" which should be POST");
   response_to(post + grpc + h2_literal("grpc-timeout", "5x"), {},
               "malformed grpc-timeout: transport: timeout unit is not recognized: \"5x\"");
+  response_to(post + grpc + h2_literal("grpc-timeout", ""), {},
+              "malformed grpc-timeout: transport: timeout string is too short: \"\"");
   response_to(post + grpc + h2_literal("grpc-timeout", "0S"), {}, "context deadline exceeded");
   const std::string nowhere =
       h2_literal(":method", "POST") + h2_literal(":scheme", "http") + h2_literal(":path", "/test.Echo/Unary") + grpc;
@@ -253,6 +317,59 @@ TEST_F(GrpcServerTest, NonGrpcRequests) {
   response_to(post + grpc, std::string_view("\0\0\0", 3), "unexpected EOF");
   response_to(post + grpc, std::string_view("\0\xff\xff\xff\xff", 5),
               "grpc: received message larger than max (4294967295 vs. 2097152)");
+}
+
+// GEN-19
+TEST_F(GrpcServerTest, MalformedFieldsResetOnlyTheirStream) {
+  const std::string valid = h2_request_block("/test.Echo/Unary");
+  for (const std::string& block :
+       {valid + h2_literal("note", "a\r\nb: c"), valid + h2_literal("Note", "a"), valid + h2_literal("", "a"),
+        valid + h2_literal("connection", "close"), valid + h2_literal(":protocol", "late"),
+        h2_literal(":path", "/twice") + valid, h2_literal(":status", "200") + valid, h2_request_block("/\n"),
+        valid + h2_literal("te", "\r"), h2_literal(":protocol", "\r") + valid}) {
+    RawSocket raw(server.listener->port());
+    raw.send(std::string(kPrefaceText) + h2_settings() + h2_frame(1, 4, 1, block));
+    EXPECT_TRUE(raw.read_until(reset_frame(NGHTTP2_PROTOCOL_ERROR)).contains(reset_frame(NGHTTP2_PROTOCOL_ERROR)))
+        << block;
+    raw.send(h2_frame(1, 4, 3, valid) + h2_frame(0, 1, 3, std::string(5, '\0')));
+    EXPECT_TRUE(h2_response(raw).contains("grpc-status: 0"));
+  }
+}
+
+// GEN-19
+TEST(GrpcRequestHead, JudgesEachByteAtEachPosition) {
+  GrpcRequestHead head;
+  const auto accepts = [&](std::string_view name, std::string_view value) {
+    head.begin(SIZE_MAX);
+    head.add(name, value);
+    return !head.malformed();
+  };
+  for (int byte = 0; byte < 256; ++byte) {
+    const char c = static_cast<char>(byte);
+    const bool is_token = byte < 128 && std::isgraph(byte) != 0 && !std::string_view("\"(),/:;<=>?@[\\]{}").contains(c);
+    EXPECT_EQ(accepts(std::string("a") + c, ""), is_token && std::isupper(byte) == 0) << byte;
+    for (const size_t size : {1, 10, 11, 12, 40}) {
+      for (size_t at = 0; at < size; ++at) {
+        std::string value(size, '~');
+        value[at] = c;
+        ASSERT_EQ(accepts("token", value), byte == '\t' || (byte >= ' ' && byte != 0x7f)) << byte << " at " << at;
+      }
+    }
+  }
+}
+
+// RFC 7541 4.2
+TEST_F(GrpcServerTest, TrailersConfirmANewSizeOfTheCompressionTable) {
+  RawSocket raw(server.listener->port());
+  const auto set_to_zero = [](char id) { return h2_frame(NGHTTP2_SETTINGS, 0, 0, std::string{0, id, 0, 0, 0, 0}); };
+  raw.send(std::string(kPrefaceText) + set_to_zero(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE) +
+           h2_headers(1, "/test.Echo/Unary") + h2_frame(0, 1, 1, std::string(5, '\0')));
+  const auto start_of_block = [](uint8_t flags) { return h2_frame(NGHTTP2_HEADERS, flags, 1, "").substr(3); };
+  raw.read_until(start_of_block(NGHTTP2_FLAG_END_HEADERS));
+  raw.send(set_to_zero(NGHTTP2_SETTINGS_HEADER_TABLE_SIZE) +
+           h2_frame(NGHTTP2_WINDOW_UPDATE, 0, 1, std::string{0, 0, 1, 0}));
+  const std::string update = start_of_block(NGHTTP2_FLAG_END_HEADERS | NGHTTP2_FLAG_END_STREAM) + '\x20';
+  EXPECT_TRUE(raw.read_until(update).contains(update));
 }
 
 // GEN-04, TRP-38, CSV-06

@@ -315,6 +315,38 @@ TEST_F(Tls, CiphersAndGroupsAreThoseOfGo) {
   EXPECT_FALSE(accepts("-tls1_3 -groups ffdhe2048"));
 }
 
+TEST_F(Tls, KeysAreReplacedBeforeTheirLimit) {
+  RecordingLogger log(LogLevel::warn);
+  const auto context = TlsContext::for_server(options(), log);
+  const auto client_context = TlsContext::for_client(as_client());
+  ASSERT_TRUE(context.ok() && client_context.ok());
+  const std::string text(1000, 'x');
+  // Returns how many of 100 texts came with another record.
+  const auto updates = [&](uint64_t bytes_per_key) {
+    TlsFilter server(*context, bytes_per_key);
+    TlsFilter client(*client_context, bytes_per_key);
+    std::string buffer(100'000, '\0');
+    const auto send = [&](TlsFilter& from, TlsFilter& to, std::string_view plain) {
+      std::string cipher;
+      std::string received;
+      EXPECT_EQ(from.encrypt(plain, cipher), TlsFilter::Outcome::open);
+      to.feed(cipher, buffer.data(), buffer.size(), [&](std::string_view piece) { received += piece; });
+      EXPECT_EQ(received, plain) << to.error();
+      return cipher.size();
+    };
+    while (send(client, server, {}) + send(server, client, {}) != 0) {
+    }
+    constexpr size_t kRecordOverhead = 22;
+    int count = 0;
+    for (int i = 0; i < 50; ++i)
+      for (const size_t size : {send(client, server, text), send(server, client, text)})
+        count += size > text.size() + kRecordOverhead ? 1 : 0;
+    return count;
+  };
+  EXPECT_EQ(updates(UINT64_MAX), 0);
+  EXPECT_NEAR(updates(10 * text.size()), 10, 2);
+}
+
 // Each KeyUpdate costs the server time and a response.
 TEST_F(Tls, KeyUpdatesHaveALimit) {
   RecordingLogger log(LogLevel::warn);
