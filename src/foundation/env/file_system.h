@@ -103,8 +103,6 @@ class FileSystem {
   virtual absl::StatusOr<bool> is_directory(const std::string& path) = 0;
   // Returns the space of the disk that contains `path`. Unimplemented if this file system has no limit.
   virtual absl::StatusOr<DiskSpace> disk_space(const std::string& path) { return absl::UnimplementedError(path); }
-  // Identifies this boot of this machine; empty if it is unknown. After a reboot, writes without an fsync may be lost.
-  virtual std::string boot_id() const { return ""; }
 };
 
 // Like File::write_at(), but syncs after each 2 MiB of the file. For large files: one sync at the end would occupy the

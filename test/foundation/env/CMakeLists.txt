@@ -1,0 +1,1 @@
+holdfast_test(env_test SOURCES async_test.cc DEPENDS base env)
