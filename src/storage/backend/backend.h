@@ -241,8 +241,8 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // To use the new data, create a new Backend from `successor`.
   void replace_engine(Engine& successor, UniqueFunction<void(absl::Status)> done);
 
-  // Returns the CRC-32C over the names, keys and values of all buckets, without meta's term, consistent_index and
-  // storageVersion (MNT-06). It covers the committed state only: call force_commit first. Reads everything, so don't
+  // Returns the CRC-32C over the names, keys and values of all buckets, without meta's term, consistent_index,
+  // storageVersion (MNT-06) and lineage. It covers the committed state only: call force_commit first. Reads everything, so don't
   // call it on the committer.
   // Errors: corrupt_read_error().
   absl::StatusOr<uint32_t> hash() { return hash(committed_view()); }

@@ -550,8 +550,8 @@ absl::StatusOr<uint32_t> BackendCore::hash(CommittedView view) {
   for (Bucket bucket : kBucketsByName) {
     crc = crc32c_extend(crc, name(bucket));
     view.reader().scan(bucket, {}, {}, [&](std::string_view key, std::string_view value) {
-      const bool ignored =
-          bucket == Bucket::meta && (key == kTermKey || key == kConsistentIndexKey || key == kStorageVersionKey);
+      const bool ignored = bucket == Bucket::meta && (key == kTermKey || key == kConsistentIndexKey ||
+                                                      key == kStorageVersionKey || key == kLineageKey);
       if (!ignored) crc = crc32c_extend(crc32c_extend(crc, key), value);
       return true;
     });

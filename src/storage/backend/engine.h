@@ -58,6 +58,10 @@ inline constexpr std::string_view kConfStateKey = "confState";
 inline constexpr std::string_view kScheduledCompactKey = "scheduledCompactRev";
 inline constexpr std::string_view kFinishedCompactKey = "finishedCompactRev";
 inline constexpr std::string_view kStorageVersionKey = "storageVersion";
+// Only in Holdfast, and empty. It exists from a restore until the new cluster has chosen its first revision.
+inline constexpr std::string_view kRestoredKey = "restored";
+// Only written by Holdfast: a membership::Lineage.
+inline constexpr std::string_view kLineageKey = "lineage";
 
 inline constexpr size_t kRevisionKeyBytes = 17;
 inline constexpr size_t kTombstoneKeyBytes = 18;

@@ -15,10 +15,8 @@ namespace holdfast::mvcc {
 
 // Why a compaction waits less than usual. Each level includes those before it.
 enum class CompactionUrgency : uint8_t {
-  physical,        // a client waits for the deletions, possibly on another member
-  needs_space,     // the quota warning is on, so watchers get little time
-  critical,        // requests fail or are about to, so unread responses get little time too
-  blocks_request,  // a request waits for the end of the deletions, so they don't pause
+  physical,  // a client waits for the deletions, possibly on another member
+  urgent,    // space is needed, so clients get little time, and the deletions don't pause
 };
 
 // Thread-safe.
@@ -49,23 +47,23 @@ class CompactionDelay {
   bool has_urgency(CompactionUrgency urgency, Revision at) const {
     return last_[static_cast<size_t>(urgency)].load() >= at;
   }
-  // For a watcher that is behind.
-  Allowance for_watcher(Revision at) const {
-    return {.total = has_urgency(CompactionUrgency::needs_space, at) ? urgent_limit_ : limit_,
+  // For a watcher that is behind. `has_room` is false if more history mustn't be kept for watchers.
+  Allowance for_watcher(Revision at, bool has_room = true) const {
+    return {.total = has_room && !has_urgency(CompactionUrgency::urgent, at) ? limit_ : urgent_limit_,
             .idle = has_urgency(CompactionUrgency::physical, at) ? kStallTime : std::max(kStallTime, limit_ / 3)};
   }
   // For an unread response that there is no memory to copy (mvcc/pin.h). Its client may be unable to repeat the request.
   Allowance for_response(Revision at) const {
-    return {.total = has_urgency(CompactionUrgency::critical, at) ? urgent_limit_ : limit_, .idle = limit_ / 3};
+    return {.total = has_urgency(CompactionUrgency::urgent, at) ? urgent_limit_ : limit_, .idle = limit_ / 3};
   }
 
  private:
   const env::Duration limit_, urgent_limit_ = std::min(limit_, kUrgentDelay);
   // The last compaction of each urgency.
-  std::array<std::atomic<Revision>, 4> last_{Revision(-1), Revision(-1), Revision(-1), Revision(-1)};
+  std::array<std::atomic<Revision>, 2> last_{Revision(-1), Revision(-1)};
 };
 
-// Where a request needs space: prefix quotas count the key index, which a compaction frees before the database.
+// Where a request needs space. A compaction frees the key index, which prefix quotas count too, before the database.
 enum class SpaceIn : uint8_t { index, database };
 
 struct CompactionProgress {
@@ -76,8 +74,6 @@ struct CompactionProgress {
 // A request's wait for the compactions that were pending when it began. It lasts as long as they make progress.
 struct SpaceWait {
   static constexpr env::Duration kTimeout = std::chrono::seconds(10);  // without progress; enough for a repair
-  // A write should get a definite refusal before etcdctl or the server times out.
-  static constexpr env::Duration kWriteWaitMax = std::chrono::seconds(4);
 
   bool is_over(const CompactionProgress& progress, env::Instant now) const {
     return progress.freed >= target || now - std::max(began, progress.advanced_at) >= kTimeout;

@@ -22,6 +22,9 @@ constexpr env::Duration kCorruptionPoll = std::chrono::seconds(5);
 constexpr env::Duration kSleepSlice = std::chrono::milliseconds(250);
 // A wait for pins is logged after this time.
 constexpr env::Duration kLongWait = std::chrono::seconds(1);
+// While compactions wait for watchers, the store may grow by this share of its limits, and up to this fullness.
+constexpr double kRetainedShare = 0.25, kRetainingFullnessMax = 0.75;
+constexpr double kUrgentFullness = 0.9;
 // Number of index steps in one task, so that the executor can run other tasks in between.
 constexpr int kIndexStepsPerTask = 8;
 // A step doesn't grow beyond this size of records. The pages that it copies must fit into the reserve of a full disk.
@@ -131,6 +134,7 @@ class Compactor::Step final : public ChecksumVisitor {
 
 void Compactor::add(std::shared_ptr<CompactionJob> job) {
   job->requested = core_.environment.background.now();
+  job->fullness = jobs_.empty() ? fullness() : jobs_.back()->fullness;
   jobs_.push_back(std::move(job));
   start_next();
 }
@@ -162,10 +166,14 @@ void Compactor::start_next() {
   if (!running_ && snapshot_requested_ && !core_.backend.disk_full()) extend_snapshot();
 }
 
+double Compactor::fullness() const {
+  return std::max(core_.fullness(SpaceIn::index), core_.fullness(SpaceIn::database));
+}
+
 // No peer can repair a corrupt record that only this member retains, and it would fail each snapshot.
-void Compactor::expedite_if_storage_fails() {
-  if (core_.backend.disk_full() || !core_.backend.corruption().empty())
-    core_.delay.raise(CompactionUrgency::critical, Revision(jobs_.front()->at));
+void Compactor::expedite_if_necessary() {
+  if (fullness() >= kUrgentFullness || core_.backend.disk_full() || !core_.backend.corruption().empty())
+    core_.delay.raise(CompactionUrgency::urgent, Revision(jobs_.front()->at));
 }
 
 void Compactor::report_progress() { core_.compaction_advanced_at = core_.environment.background.now(); }
@@ -173,8 +181,9 @@ void Compactor::report_progress() { core_.compaction_advanced_at = core_.environ
 bool Compactor::waits_for_watchers(CompactionJob& job) {
   if (job.at <= core_.retained.load() || !core_.pins.retains_below(Revision(job.at))) return false;
   const env::Duration waited = core_.environment.background.now() - job.requested;
-  expedite_if_storage_fails();
-  if (waited >= core_.delay.for_watcher(Revision(job.at)).total) {
+  expedite_if_necessary();
+  const bool has_room = fullness() < std::min(job.fullness + kRetainedShare, kRetainingFullnessMax);
+  if (waited >= core_.delay.for_watcher(Revision(job.at), has_room).total) {
     core_.options.compaction_delay_ms.count_action();
     return false;
   }
@@ -253,7 +262,7 @@ void Compactor::wait_for_readers() {
   if (!core_.gate.old_side_is_empty()) return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
   const CompactionJob& job = *jobs_.front();
   const env::Instant now = core_.environment.background.now();
-  expedite_if_storage_fails();
+  expedite_if_necessary();
   const Pins::CompactionClearance clearance = core_.pins.clear_below(
       Revision(job.at), now - job.requested, now, core_.delay.for_response(Revision(job.at)), core_.options);
   if (clearance == Pins::CompactionClearance::waiting) {
@@ -350,7 +359,7 @@ bool Compactor::agrees_with_index() const {
 
 // Sleeps in slices, so that a request can end a long --compaction-sleep-interval.
 void Compactor::sleep_then_walk() {
-  if (core_.delay.has_urgency(CompactionUrgency::blocks_request, Revision(jobs_.front()->at))) sleep_left_ = {};
+  if (core_.delay.has_urgency(CompactionUrgency::urgent, Revision(jobs_.front()->at))) sleep_left_ = {};
   const env::Duration slice = std::min(sleep_left_, kSleepSlice);
   sleep_left_ -= slice;
   core_.post_step_after(slice, sleep_left_ > env::Duration::zero() ? &Compactor::sleep_then_walk : &Compactor::walk);
@@ -375,7 +384,7 @@ void Compactor::finish() {
                               {"current-db-size-in-use-bytes", core_.backend.size_in_use()}});
   if (job->hash == CompactionJob::Hash::whole) {
     // Without keys, the HashKV of a member that hasn't compacted yet includes the skipped records.
-    if (!progress_.has_skipped || progress_.kept_before > 0 || keys_at(job->at) > 0)
+    if (!progress_.has_skipped || progress_.kept_before > 0 || !core_.keep_list(job->at).empty())
       core_.add_hash({hash, Revision(job->previous), Revision(job->at)});
   } else {
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");

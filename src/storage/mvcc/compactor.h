@@ -43,6 +43,7 @@ struct CompactionJob {
   Task done;
   bool durable = false;  // `at` is on disk as the scheduled revision, so the job may start
   env::Instant requested;
+  double fullness = 0;      // when the queue was last empty
   bool has_waited = false;  // for watchers
 };
 
@@ -79,7 +80,8 @@ class Compactor {
     int64_t kept_before = 0, kept_at = 0;  // records before and at the compaction's revision
   };
   void start_next();
-  void expedite_if_storage_fails();
+  double fullness() const;
+  void expedite_if_necessary();
   void report_progress();
   bool waits_for_watchers(CompactionJob& job);
   void poll_watchers();

@@ -151,6 +151,8 @@ std::optional<RevisionPair> KeyVersions::keep(int64_t at) const {
   if (!newest) return std::nullopt;
   const Past old = at_position(*newest);
   if (old.tombstone) return std::nullopt;
+  for (size_t i = *newest; i > 0 && at_position(i - 1).main == at; --i)
+    if (at_position(i - 1).tombstone) return std::nullopt;
   return RevisionPair{old.main, old.sub};
 }
 

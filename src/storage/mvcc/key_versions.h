@@ -67,7 +67,8 @@ class KeyVersions {
   // If one transaction deleted the key and put it again, the put stays. etcd keeps the tombstone in this case, loses
   // the value, and crashes when the key is read.
   Left compact(int64_t at, std::vector<RevisionPair>& removed);
-  // Returns the newest revision <= `at`, unless it is a tombstone: hashes leave it out (BKT-13, VD-07).
+  // Returns the newest revision <= `at`, unless it is a tombstone: hashes leave it out (BKT-13, VD-07). Like etcd,
+  // they also leave out a put that follows a tombstone at `at`.
   std::optional<RevisionPair> keep(int64_t at) const;
 
   size_t revision_count() const { return (older_ ? older_->revisions.size() : 0) + 1; }

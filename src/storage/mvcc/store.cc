@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/errors.h"
+#include "base/kubernetes_magic.h"
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store_core.h"
 
@@ -73,6 +74,7 @@ Revision WriteTxn::put(std::string_view key, std::string_view value, LeaseId lea
   put_bytes_ += static_cast<int64_t>(key.size() + value.size());
   const RevisionPair revision{begin_revision_.value + 1, static_cast<int64_t>(changes_.size())};
   const KeyIndex::Before before = core_.index.put(key, revision, value.size(), lease != LeaseId());
+  if (!before.existed && is_sign_of_kubernetes(key)) core_.is_used_by_kubernetes = true;
   const KeyValueView pair{.key = key,
                           .value = value,
                           .create_revision = Revision(before.existed ? before.created : revision.main),
@@ -170,13 +172,16 @@ CompactionDelay::Allowance Store::watcher_allowance() const {
   return core_->delay.for_watcher(Revision(core_->retained + 1));
 }
 void Store::expedite_compactions(CompactionUrgency urgency) { core_->delay.raise(urgency, compacted_revision()); }
-SpaceWait Store::request_space(SpaceIn where, env::Instant now) {
+SpaceWait Store::request_space(env::Instant now) {
   const SpaceWait wait{compacted_revision(), now};
-  core_->delay.raise(CompactionUrgency::critical, wait.target);
-  // The last compaction frees the index before its deletions begin.
-  core_->delay.raise(CompactionUrgency::blocks_request, where == SpaceIn::index ? wait.target - 1 : wait.target);
+  core_->delay.raise(CompactionUrgency::urgent, wait.target);
   return wait;
 }
+bool Store::is_full_until_compacted() const {
+  return is_compacting() && (core_->fullness(SpaceIn::database) >= 1 ||
+                             (core_->index_compacted < core_->compacted && core_->fullness(SpaceIn::index) >= 1));
+}
+bool Store::is_used_by_kubernetes() const { return core_->is_used_by_kubernetes; }
 CompactionProgress Store::compaction_progress(SpaceIn where) const {
   return {Revision(where == SpaceIn::index ? core_->index_compacted : core_->finished), core_->compaction_advanced_at};
 }
@@ -228,6 +233,7 @@ bool Store::recreates_key_at(Revision revision) const {
 absl::Status Store::compact(Revision revision, Task physically_done) {
   return core_->compact(revision, std::move(physically_done));
 }
+void Store::skip_to(Revision revision) { core_->skip_to(revision); }
 absl::StatusOr<HashResult> Store::hash_kv(Revision revision) { return core_->hash_kv(revision); }
 std::vector<CompactionHash> Store::compaction_hashes() const { return core_->hashes(); }
 

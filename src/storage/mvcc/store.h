@@ -264,6 +264,8 @@ struct StoreOptions {
   // Startup reads the records that it doesn't cover in full, and fails if one is corrupt. 0: add them only when
   // Thresholds::index_snapshot_bytes have accumulated.
   env::Duration index_snapshot_interval = env::Duration(0);
+  // The database's quota and the memory for the key index, which bound the history that is kept for watchers.
+  int64_t database_bytes_max = INT64_MAX, index_bytes_max = INT64_MAX;
   bool paces_compaction = false;  // steps grow beyond compaction_batch_limit with the rate of writes
 };
 
@@ -304,13 +306,18 @@ class Store {
   // Shortens that allowance for the compactions that have been requested so far.
   void expedite_compactions(CompactionUrgency urgency);
   // Expedites the pending compactions for a request that needs their space.
-  SpaceWait request_space(SpaceIn where, env::Instant now);
+  SpaceWait request_space(env::Instant now);
+  // True if the database or the key index exceeds its maximum, and a pending compaction has yet to free its space.
+  bool is_full_until_compacted() const;
   CompactionProgress compaction_progress(SpaceIn where) const;
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted
   bool is_compacting() const;           // true until the last compaction has deleted its records
   // Returns how many keys a read of this range has to look at: also deleted ones that aren't compacted yet.
   uint64_t count_index_keys(std::string_view key, std::string_view end) const;
+
+  // True if the store has had a key of Kubernetes since it was opened.
+  bool is_used_by_kubernetes() const;
 
   // For the usage of prefixes (mvcc/usage.h). It also has the changes of a write transaction that hasn't ended.
   const KeyIndex& index() const;
@@ -347,6 +354,8 @@ class Store {
   // call returns `compacted`, it runs after the previous compactions (KV-29). If this call returns `future_rev`, it is
   // never called.
   absl::Status compact(Revision revision, Task physically_done);
+  // Makes `revision`, which must be higher, the current one, and compacts there.
+  void skip_to(Revision revision);
 
  private:
   explicit Store(std::shared_ptr<StoreCore> core);

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
+#include "base/kubernetes_magic.h"
 #include "base/mutant.h"
 #include "fmt/format.h"
 #include "mvcc/index_snapshot.h"
@@ -88,6 +89,22 @@ absl::Status StoreCore::compact(Revision revision, Task physically_done) {
     self->post_call([job](Compactor& compactor) { compactor.on_scheduled(*job); });
   });
   return absl::OkStatus();
+}
+
+void StoreCore::skip_to(Revision revision) {
+  CHECK(revision.value > current.load());
+  current.store(complete_after_ = revision.value);
+  metrics.current_revision.set(static_cast<double>(revision.value));
+  retained.store(revision.value);  // so that no hash is cached, which the members that join couldn't reproduce
+  CHECK(compact(revision, {}).ok());
+}
+
+double StoreCore::fullness(SpaceIn where) const {
+  if (where == SpaceIn::index && mutant("mvcc.retains_history_without_bound")) return 0;
+  return where == SpaceIn::index
+             ? static_cast<double>(index.memory_bytes()) / static_cast<double>(options.index_bytes_max)
+             : static_cast<double>(std::min(backend.quota_size(), backend.size_in_use())) /
+                   static_cast<double>(options.database_bytes_max);
 }
 
 void StoreCore::release_unused_pages() {
@@ -423,6 +440,7 @@ absl::StatusOr<uint64_t> StoreCore::restore_records(std::vector<std::pair<std::s
     } else if (!lease_of_key.empty()) {
       lease_of_key.erase(key);
     }
+    if (is_sign_of_kubernetes(key)) is_used_by_kubernetes = true;
     keys[waiting] = key;
     records[waiting] = {record.id.revision, record.id.tombstone, record.created,
                         record.version,     record.value_bytes,  record.lease != LeaseId()};

@@ -109,6 +109,9 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   // Builds the index from the backend and resumes an interrupted compaction.
   absl::Status restore();
   absl::Status compact(Revision revision, Task physically_done);
+  void skip_to(Revision revision);
+  // Returns the used fraction of StoreOptions::database_bytes_max or index_bytes_max. Any thread.
+  double fullness(SpaceIn where) const;
   // Implements TxnRead::visit(). `now` and `oldest` are the current and the compacted revision that the transaction
   // sees.
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& range, int64_t now,
@@ -121,6 +124,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   // Visits the changes from `position` to the end of revision `last`, which must be safe from compaction.
   absl::Status visit_changes(RevisionPair position, int64_t last, absl::FunctionRef<bool(const Change&)> visit);
   absl::StatusOr<HashResult> hash_kv(Revision revision);
+  std::vector<RevisionPair> keep_list(int64_t at);  // of KeyVersions::keep() for all keys
   void add_hash(const CompactionHash& hash);
   std::vector<CompactionHash> hashes();
   // Counts newly written bytes, and requests an extension of the index snapshot (index_snapshot.h) each time they reach
@@ -168,6 +172,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   std::atomic<env::Instant> compaction_advanced_at = env::Instant();
   // Revision of the last compaction that may have begun to delete. Written by the compactor; read inside the gate.
   std::atomic<int64_t> retained = -1;
+  std::atomic<bool> is_used_by_kubernetes = false;
   std::atomic<int> recent_hashes = 0;  // pending calls of Compactor::release_hashed_pages()
   // Tombstones of keys that weren't alive, which the index omits. Used by restore(), and then by the compactor.
   std::vector<RevisionPair> unindexed;
@@ -179,7 +184,6 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   absl::StatusOr<uint64_t> restore_records(std::vector<std::pair<std::string, LeaseId>>& leased);
   absl::Status scan_records(RevisionPair position, int64_t last,
                             absl::FunctionRef<bool(const RevisionKey&, std::string_view value)> visit);
-  std::vector<RevisionPair> keep_list(int64_t at);
   absl::StatusOr<RangeSummary> visit_one(std::string_view key, const RangeOptions& range, int64_t at, int64_t now,
                                          PairVisitor visit);
   // Returns the number of visited pairs.
@@ -190,9 +194,9 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   env::Instant reads_since_ = environment.background.now();  // used by the compactor
   std::atomic<int> recent_reads_ = 0;                        // stops at about kManyReads
   uint64_t uncovered_bytes_ = 0;
-  bool has_old_chunks_ = false;  // when the store was opened
-  int64_t complete_after_ = 1;   // no record of a later revision was missing when the store was opened
-  Mutex step_mutex_;             // held by every background step
+  bool has_old_chunks_ = false;              // when the store was opened
+  std::atomic<int64_t> complete_after_ = 1;  // no record of a later revision is known to be missing
+  Mutex step_mutex_;                         // held by every background step
   bool stopped_ ABSL_GUARDED_BY(step_mutex_) = false;
   Mutex hash_mutex_;
   std::vector<CompactionHash> hashes_ ABSL_GUARDED_BY(hash_mutex_);  // by revision, at most kCompactionHashesMax

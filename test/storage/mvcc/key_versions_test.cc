@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 
 #include "base/random.h"
 #include "gtest/gtest.h"
@@ -17,6 +18,7 @@ struct Oracle {
     std::vector<RevisionPair> revisions;
   };
   std::vector<Generation> generations{{}};
+  std::set<int64_t> deleted_at;
 
   void put(RevisionPair r) {
     Generation& g = generations.back();
@@ -28,6 +30,7 @@ struct Oracle {
     if (generations.back().revisions.empty()) return false;
     put(r);
     generations.push_back({});
+    deleted_at.insert(r.main);
     return true;
   }
   bool ended(size_t g) const { return g + 1 < generations.size(); }
@@ -57,7 +60,7 @@ struct Oracle {
   }
   std::optional<RevisionPair> keep(int64_t at) const {
     auto [g, i] = cut(at);
-    if (i < 0) return std::nullopt;
+    if (i < 0 || deleted_at.contains(at)) return std::nullopt;
     if (ended(g) && static_cast<size_t>(i) + 1 == generations[g].revisions.size()) return std::nullopt;
     return generations[g].revisions[static_cast<size_t>(i)];
   }

@@ -250,6 +250,19 @@ TEST_F(StoreTest, InterruptedCompactionResumes) {  // BKT-11, TRP-56
   EXPECT_EQ(put("k", "again"), Revision(1003));
 }
 
+TEST_F(StoreTest, ARestoredMemberHashesLikeOneThatJoinsIt) {
+  put("k", "v");
+  store->skip_to(Revision(1000));
+  backend->entry_boundary();
+  pass(milliseconds(1000));
+  const HashResult first = store->hash_kv(Revision(1000)).value();
+  close();
+  open();
+  const HashResult second = store->hash_kv(Revision(1000)).value();
+  EXPECT_EQ(first.compact_revision, second.compact_revision);
+  EXPECT_EQ(first.hash, second.hash);
+}
+
 TEST_F(StoreTest, RevisionNeverGoesBack) {  // BKT-11: nothing but the wish survived
   put("k", "v");
   erase("k");

@@ -24,6 +24,8 @@ namespace {
 
 // See map_bytes_limit().
 constexpr uint64_t kMaps = 3, kUnmappedBytesMin = uint64_t{1} << 30, kMapUnitBytes = 1 << 20;
+// How much of the free list each commit checks. An entry counts as much as the time that it takes.
+constexpr size_t kCheckedFreeBytesMax = 256 << 10, kFreeEntryBytes = 256;
 
 absl::StatusCode code_of(int rc) {
   switch (rc) {
@@ -225,17 +227,37 @@ absl::Status LmdbEnv::publish() {
   }
   const absl::StatusOr<uint32_t> checksum = free_list_checksum();
   free_list_checksum_ = checksum.value_or(0);
-  return lmdb::in_file(checksum.status(), options_.path);
+  return lmdb::in_file(checksum.ok() ? mark_free_pages() : checksum.status(), options_.path);
+}
+
+// LMDB aborts when it takes a page twice, which happens after it has freed a page that was free already.
+absl::Status LmdbEnv::mark_free_pages() {
+  free_pages_.assign(state().meta.last_page + 1, false);
+  std::vector<uint64_t> used = {state().meta.main.root};
+  bool is_sound = true;
+  size_t bytes = 0;
+  const auto mark_entry = [&](uint64_t, std::string_view pages) {
+    for (size_t at = 0; is_sound && at < pages.size(); at += sizeof(uint64_t)) {
+      const auto page = lmdb::load<uint64_t>(&pages[at]);
+      is_sound = page < free_pages_.size() && !free_pages_[page];
+      if (is_sound) free_pages_[page] = true;
+    }
+    return (bytes += kFreeEntryBytes + pages.size()) < kCheckedFreeBytesMax;
+  };
+  RETURN_IF_ERROR(
+      lmdb::visit_free_pages(state(), mark_entry, [&](uint64_t first, uint64_t) { used.push_back(first); }));
+  if (is_sound && std::ranges::none_of(used, [this](uint64_t page) { return free_pages_[page]; }))
+    return absl::OkStatus();
+  return corruption_error("its list of free pages has a page with two uses");
 }
 
 // Covers the entries that LMDB takes first. With a wrong number there, it would overwrite a page that is in use.
 absl::StatusOr<uint32_t> LmdbEnv::free_list_checksum() const {
-  constexpr size_t kBytesMax = 256 << 10, kEntryBytes = 256;  // an entry counts as much as the time that it takes
   uint32_t checksum = 0;
   size_t bytes = 0;
   const auto add_entry = [&](uint64_t transaction, std::string_view pages) {
     checksum = crc32c_extend(checksum ^ static_cast<uint32_t>(transaction), pages);
-    return (bytes += kEntryBytes + pages.size()) < kBytesMax;
+    return (bytes += kFreeEntryBytes + pages.size()) < kCheckedFreeBytesMax;
   };
   // LMDB frees the pages of an entry that it has taken.
   const auto add_own_pages = [&](uint64_t, uint64_t count) { checksum += static_cast<uint32_t>(count); };
@@ -380,7 +402,7 @@ bool LmdbEnv::extend_reserve(uint64_t length, uint64_t needed, uint64_t wanted) 
 // One request can delete all keys, and their tombstones must fit before a compaction can free anything.
 void LmdbEnv::reserve_for_tombstones(uint64_t from, uint64_t length) {
   constexpr uint64_t kTombstoneBytes = 160;  // with a key of 100 bytes, and its part of the index snapshot
-  constexpr uint64_t kDiskPart = 8, kLogSegmentBytes = 64 << 20;
+  constexpr uint64_t kDiskPart = 4, kLogSegmentBytes = 64 << 20;
   const lmdb::Tree& keys = state().trees[lmdb::kKeyTree];
   uint64_t wanted = std::min(keys.entries * kTombstoneBytes,
                              std::max(keys.pages * page_bytes_, state().digests[lmdb::kKeyTree].bytes));

@@ -13,6 +13,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -66,6 +67,8 @@ class LmdbEnv {
   lmdb::FileState state_in_file() const;
   // The same state, read from the disk instead of the page cache.
   lmdb::FileState state_on_disk() const;
+  // Marks the free pages that LMDB takes first, by their numbers.
+  const std::vector<bool>& free_pages() const { return free_pages_; }
   MDB_dbi dbi(size_t tree) const { return dbis_[tree]; }
   // Called for each changed record. `change` is the amount by which the tree's Digest (its checksum) changes.
   using OnChange = std::function<void(size_t tree, std::string_view key, const lmdb::Digest& change)>;
@@ -105,6 +108,7 @@ class LmdbEnv {
   absl::Status find_map();
   absl::Status publish();
   absl::StatusOr<uint32_t> free_list_checksum() const;
+  absl::Status mark_free_pages();
   absl::Status restore(uint64_t page, std::string_view bytes, Compared compared);
   absl::Status write_error(int rc, std::string_view operation);
   bool reserve_space();
@@ -133,6 +137,7 @@ class LmdbEnv {
   std::array<std::string, lmdb::kMetaPages> meta_pages_;
   std::string main_page_;
   uint32_t free_list_checksum_ = 0;
+  std::vector<bool> free_pages_;
 
   lmdb::Residency residency_;
   mutable Mutex mutex_;

@@ -211,17 +211,24 @@ TreeCursor::TreeCursor(const Pages& pages, const Tree& tree, Keys keys) : pages_
   frames_.reserve(std::min(tree.depth, kDepthMax));
 }
 
+absl::Status TreeCursor::check_not_free(uint64_t page) const {
+  return free_pages != nullptr && (*free_pages)[page] ? corrupt_page(page, "is both used and free") : absl::OkStatus();
+}
+
 // Reads and checks the page that `frame` names.
 absl::Status TreeCursor::read_frame(size_t level, Frame& frame) const {
   const auto corrupted = [&](std::string_view what) { return corrupt_page(frame.page, what); };
   if (tree_.depth == 0 || tree_.depth > kDepthMax) return corrupted("is the root of a tree with an impossible depth");
   const absl::StatusOr<std::string_view> page = pages_.read(frame.page, 0, frame.buffer);
   if (!page.ok()) return page.status();
+  RETURN_IF_ERROR(check_not_free(frame.page));
   frame.bytes = *page;
   const bool leaf = is_leaf(level);
   frame.count = node_count(*page, frame.page, leaf);
   const size_t lower = load<uint16_t>(page->data() + kLowerOffset), upper = load<uint16_t>(page->data() + kUpperOffset);
-  if (frame.count < 0 || lower % 2 != 0 || upper < lower) return corrupted("has a wrong header");
+  // A lost write can leave a page that LMDB had emptied. It crashes on that, except in its free list.
+  const ptrdiff_t count_min = keys_ == Keys::numbers ? 0 : (leaf ? 1 : 2);
+  if (frame.count < count_min || lower % 2 != 0 || upper < lower) return corrupted("has a wrong header");
   const uint16_t flags_max = keys_ == Keys::names ? kDatabaseNode : kBigNode;
   const auto is_less = [this](std::string_view a, std::string_view b) {
     return keys_ == Keys::numbers ? load<uint64_t>(a) < load<uint64_t>(b) : is_before(a, b);
@@ -298,16 +305,19 @@ absl::StatusOr<bool> TreeCursor::seek(std::string_view key) {
 absl::Status TreeCursor::check_for_write(std::string_view key) {
   RETURN_IF_ERROR(descend_to(key));
   if (frames_.empty()) return absl::OkStatus();
-  // LMDB merges a page that has become too empty with one of its neighbours.
+  // LMDB merges a page that has become too empty with one of its neighbours, and then perhaps with the next ones.
+  constexpr ptrdiff_t kReach = 4;
   for (size_t level = 0; !is_leaf(level); ++level) {
-    if (frames_[level + 1].has_checked_neighbours) continue;
-    const Frame& parent = frames_[level];
-    for (const ptrdiff_t index : {parent.at - 1, parent.at + 1}) {
-      if (index < 0 || index >= parent.count) continue;
+    Frame& parent = frames_[level];
+    const ptrdiff_t from = std::max<ptrdiff_t>(parent.at - kReach, 0),
+                    to = std::min(parent.at + kReach + 1, parent.count);
+    for (ptrdiff_t index = from; index < to; ++index) {
+      if (index == parent.at || (index >= parent.checked_from && index < parent.checked_to)) continue;
       Frame neighbour = child_of(parent, index);
       RETURN_IF_ERROR(read_frame(level + 1, neighbour));
     }
-    frames_[level + 1].has_checked_neighbours = true;
+    parent.checked_from = from;
+    parent.checked_to = to;
   }
   // When it replaces or erases a large value, it frees as many pages as the first of them says.
   if (frames_.back().at == frames_.back().count || !*settle(1) || key_ != key) return absl::OkStatus();
@@ -365,6 +375,7 @@ absl::StatusOr<std::string_view> TreeCursor::raw_value() {
   if (load<uint64_t>(*run) != overflow_page_ || load<uint16_t>(run->data() + kTypeOffset) != kOverflowPage ||
       count * pages_.page_bytes < bytes || count > pages_.count - overflow_page_)
     return corrupt_page(overflow_page_, "has a wrong header");
+  RETURN_IF_ERROR(check_not_free(overflow_page_));
   has_spare_pages_ = (count - 1) * pages_.page_bytes >= bytes;
   if (on_pages) on_pages(overflow_page_, count);
   return run->substr(kPageHeaderBytes, value_bytes_);

@@ -156,6 +156,8 @@ class TreeCursor {
 
   // If set, it is called for each branch and leaf that the cursor enters, and for the overflow pages of value().
   std::function<void(uint64_t first, uint64_t count)> on_pages;
+  // If set, it is an error to reach a page that is marked here. An earlier version of a page may lead to one.
+  const std::vector<bool>* free_pages = nullptr;
 
  private:
   struct Frame {
@@ -164,9 +166,10 @@ class TreeCursor {
     std::string_view low, high;  // bounds of its keys; empty: none
     ptrdiff_t count = 0, at = 0;
     std::string buffer;
-    bool has_checked_neighbours = false;
+    ptrdiff_t checked_from = 0, checked_to = 0;  // the children that check_for_write() has checked
   };
   bool is_leaf(size_t level) const { return level + 1 == tree_.depth; }
+  absl::Status check_not_free(uint64_t page) const;
   absl::Status read_frame(size_t level, Frame& frame) const;
   Frame child_of(const Frame& parent, ptrdiff_t index) const;
   absl::Status enter(Frame frame);

@@ -66,6 +66,7 @@ LmdbWriter::OpenTree* LmdbWriter::open(size_t tree) {
   std::optional<OpenTree>& slot = trees_[tree];
   if (!failed() && !slot) {
     OpenTree& opened = slot.emplace(OpenTree{.committed = {env_.state().pages, env_.state().trees[tree]}});
+    opened.committed.free_pages = &env_.free_pages();
     const absl::StatusOr<bool> has_last = opened.committed.previous();
     corruption_ = has_last.status();
     if (has_last.value_or(false)) opened.last_key = opened.committed.key();
