@@ -118,7 +118,7 @@ void use_store(s3::RemoteStore& store, size_t operation) {
   if (operation == 1) CHECK(store.read("d/a", 2, 4).value_or("").size() <= 4);
   if (operation == 2) backup::put_object(store, "a", "bytes").IgnoreError();
   if (operation == 3) store.remove({"a", "b"}).IgnoreError();
-  if (operation == 4) store.has_deleted_objects("d/").IgnoreError();
+  if (operation == 4) store.list_with_deleted("d/").IgnoreError();
   if (operation == 5) SmallParts::upload(store);
 }
 

@@ -9,6 +9,7 @@
 #include "kubernetes/kubernetes_object.h"
 #include "kubernetes/value_text.h"
 #include "limits/prefix_rules.h"
+#include "limits/write_room.h"
 
 namespace {
 
@@ -43,8 +44,8 @@ void check_text(std::string_view value) {
 }
 
 void check_object(std::string_view value) {
-  limits::classify_put(1, 100'000, value);
-  limits::classify_put(100, 100, value);
+  for (const int64_t bytes : {100, 100'000})
+    limits::classify({value, value, 100, bytes}, [](std::string_view) { return true; });
   const kubernetes::ObjectMeta meta = kubernetes::parse_meta(value);
   if (!kubernetes::is_protobuf_object(value)) return;
   const std::string orphan = kubernetes::without_owners(value);
@@ -64,7 +65,6 @@ void check_rules(std::string_view text) {
     CHECK(rule.parts.size() != 1 || rules->find(rule.parts[0]) == &rule);
     CHECK(!rules->match(fmt::to_string(fmt::join(rule.parts, "a/"))).empty());
     rules->reserved_below(rule.parts[0]);
-    rules->endangers_leader_election(rule);
   }
 }
 

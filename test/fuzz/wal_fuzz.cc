@@ -171,6 +171,22 @@ void try_corrupt_log(std::string_view faults) {
     std::ranges::for_each(opened->contents.entries, check);
 }
 
+// Overwrites a part of the newer slot, and loses a sector of its batch.
+void try_slots(std::string_view bytes) {
+  sim::SimDisk disk(1);
+  wal::TestWorld test(disk);
+  const wal::WalOptions options{.segment_bytes = 64 << 10, .zero_ahead_bytes = 0, .witness_path = "/witness"};
+  const raft::Entry written = wal::entry(1, 1, std::string(6000, 'v'));
+  CHECK((*wal::Wal::create(test.world, options, "/wal", "metadata"))->save({}, {&written, 1}).ok());
+  const std::string path = "/wal/" + wal::SegmentName().text();
+  const auto byte = [&](size_t i) -> size_t { return static_cast<uint8_t>(bytes[i]); };
+  disk.overwrite(path, wal::kSlotsEnd + byte(0) % 16 * wal::kSectorBytes, std::string(wal::kSectorBytes, '\0'));
+  disk.overwrite(path, 3 * wal::kBlockBytes + byte(1), bytes.substr(2, wal::kBlockBytes));
+  if (const auto entries = wal::read_entries(test.world, "/wal", {}); entries.ok() && !entries->empty())
+    CHECK(*entries == std::vector{written});
+  wal::Wal::open_newest(test.world, options, "/wal").IgnoreError();
+}
+
 void try_snapshot_file(std::string_view bytes) {
   const auto snapshot = wal::decode_snapshot_file(bytes);
   if (!snapshot.ok()) return;
@@ -200,5 +216,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (data[0] % 4 == 1) try_log(as_records(bytes));
   if (data[0] % 4 == 2) try_small_files(bytes);
   if (data[0] % 4 == 3) try_corrupt_log(bytes);
+  if (data[0] % 4 == 2 && bytes.size() >= 2) try_slots(bytes);
   return 0;
 }

@@ -211,6 +211,7 @@ struct StoredState {
   raft::SnapshotMetadata at;
   membership::Version version{3, 5, 0, {}};  // of the storage
   membership::Version cluster{3, 0, 0, {}};
+  bool is_restored = false;  // and hasn't chosen its revision yet
 };
 
 StoredState read_stored_state(backend::Engine& engine) {
@@ -224,6 +225,7 @@ StoredState read_stored_state(backend::Engine& engine) {
     stored.version = membership::parse_version(text).value_or(stored.version);
   if (std::string_view text; reader->get(Bucket::cluster, membership::kClusterVersionKey, text))
     stored.cluster = membership::parse_version(text).value_or(stored.cluster);
+  if (std::string_view mark; reader->get(Bucket::meta, backend::kRestoredKey, mark)) stored.is_restored = true;
   reader->end();
   return stored;
 }
@@ -368,6 +370,11 @@ absl::Status migrate_to_etcd(const ToolEnvironment& tool, const DataDir& dir, co
           fmt::format("{}. Nothing was migrated. `holdfastutl check {}` says whether a start repairs the WAL",
                       message(log), dir.path));
   const StoredState stored = read_stored_state(*database->engine);
+  if (stored.is_restored)
+    return failed_precondition(
+        "this directory was restored, and gets its revision at its first start. Nothing was migrated. Start Holdfast "
+        "on "
+        "it once, or restore the snapshot with etcd's etcdutl");
   const membership::Version version = target->value_or(stored.version);
   const bool is_etcd = database->etcd_log != nullptr;
   const bool changes = version != stored.version;

@@ -1,5 +1,9 @@
 #include "recovery/new_cluster.h"
 
+#include <algorithm>
+#include <chrono>
+
+#include "auth/auth_store.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -8,6 +12,7 @@
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
 #include "membership/v2_store.h"
+#include "recovery/user_records.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::recovery {
@@ -72,6 +77,7 @@ std::vector<std::string> keys_of(backend::Engine& database, Bucket bucket) {
 }
 
 absl::Status write_database(backend::Engine& database, const BootstrapState& bootstrap_state, Revision revision) {
+  if (revision > Revision(0)) RETURN_IF_ERROR(start_at_revision(database, revision));
   const std::vector<std::string> members = keys_of(database, Bucket::members);
   const std::vector<std::string> removed = keys_of(database, Bucket::members_removed);
   const absl::Status status = database.commit([&](backend::Engine::Writer& writer) {
@@ -84,7 +90,9 @@ absl::Status write_database(backend::Engine& database, const BootstrapState& boo
     wire::append_be64(term, bootstrap_state.at.term.value);
     writer.put(Bucket::meta, backend::kConsistentIndexKey, index);
     writer.put(Bucket::meta, backend::kTermKey, term);
-    if (revision) raise_revision(writer, revision);
+    writer.erase(Bucket::meta, backend::kLineageKey);
+    writer.erase(Bucket::meta, backend::kRestoredKey);
+    if (revision == kRevisionFromFirstStart) writer.put(Bucket::meta, backend::kRestoredKey, "");
   });
   RETURN_IF_ERROR(status);
   RETURN_IF_ERROR(database.settle());  // the commit before has the old cluster's members
@@ -92,6 +100,13 @@ absl::Status write_database(backend::Engine& database, const BootstrapState& boo
 }
 
 }  // namespace
+
+Revision revision_after_restore(Revision known, int64_t unix_nanoseconds) {
+  using namespace std::chrono;
+  const sys_time<nanoseconds> now{nanoseconds(unix_nanoseconds)};
+  const int64_t clock = std::max(floor<microseconds>(now - sys_days(2026y / 1 / 1)), 0us).count();
+  return clock > known.value ? Revision(clock) : known + kLostRevisionsMax + clock;
+}
 
 absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision) {
@@ -111,10 +126,19 @@ absl::Status create_cluster(const wal::WalEnvironment& environment, const cluste
   return write_log(environment, config, bootstrap_state);
 }
 
-void raise_revision(backend::Engine::Writer& writer, Revision revision) {
+absl::Status raise_revision(backend::Engine& database, Revision revision) {
   const backend::RevisionKeyBytes at(backend::RevisionPair{revision.value, 0});
-  writer.put(Bucket::key, at, "");
-  writer.put(Bucket::meta, backend::kScheduledCompactKey, at);
+  return database.commit([&](backend::Engine::Writer& writer) {
+    writer.put(Bucket::key, at, "");
+    writer.put(Bucket::meta, backend::kScheduledCompactKey, at);
+  });
+}
+
+absl::Status start_at_revision(backend::Engine& database, Revision revision) {
+  RETURN_IF_ERROR(raise_revision(database, revision));
+  std::string value;
+  wire::append_be64(value, auth::revision_in_next_epoch(read_users(database).revision(), revision.value));
+  return database.commit([&](backend::Engine::Writer& writer) { writer.put(Bucket::auth, auth::kRevisionKey, value); });
 }
 
 }  // namespace holdfast::recovery

@@ -11,9 +11,20 @@
 
 namespace holdfast::recovery {
 
+// A restore assumes that the data lacks at most this many revisions.
+inline constexpr int64_t kLostRevisionsMax = 1'000'000'000;
+
+// Returns the first revision of a cluster whose data is restored at `known`. It is the time in microseconds since 2026,
+// which exceeds what earlier restores can have reached, although the data knows nothing about them. If `known` is ahead
+// of that clock, the time is added to it.
+Revision revision_after_restore(Revision known, int64_t unix_nanoseconds);
+
+// As the `revision` of create_cluster(): the members agree on a revision_after_restore() when they first start.
+inline constexpr Revision kRevisionFromFirstStart(-1);
+
 // `database` must be the one at config.backend_path(), and there must be no WAL yet. `config` names this member and the
-// initial cluster. Unless `revision` is 0, the cluster starts at that revision and all older ones count as compacted;
-// it must be higher than the database's. The WAL is written last, because it makes the directory valid.
+// initial cluster. A positive `revision` is passed to start_at_revision(). The WAL is written last, because it makes the
+// directory valid.
 absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision);
 // Like the overload above, but takes the members and their IDs from `members`, which must not be empty, instead of
@@ -23,6 +34,8 @@ absl::Status create_cluster(const wal::WalEnvironment& environment, const cluste
                             const std::vector<membership::MemberRecord>& members);
 
 // Makes `revision` the current one, and all older ones compacted. It must be higher than the database's.
-void raise_revision(backend::Engine::Writer& writer, Revision revision);
+absl::Status raise_revision(backend::Engine& database, Revision revision);
+// Like raise_revision(), but also invalidates all JSON Web Tokens.
+absl::Status start_at_revision(backend::Engine& database, Revision revision);
 
 }  // namespace holdfast::recovery

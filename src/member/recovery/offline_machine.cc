@@ -34,9 +34,7 @@ absl::StatusOr<std::unique_ptr<OfflineMachine>> OfflineMachine::open(const wal::
       backend::BackendEnvironment{self->tasks_, self->tasks_, process, environment.metrics, environment.logger});
   auto machine = apply::StateMachine::open(
       *self->backend_, membership::RaftCluster::provisional(cluster, {}),
-      {.quota_backend_bytes = -1,
-       .max_learners = INT32_MAX,
-       .store = {.compaction_batch_limit = 10'000, .compaction_sleep_interval = {}}},
+      {.max_learners = INT32_MAX, .store = {.compaction_batch_limit = 10'000, .compaction_sleep_interval = {}}},
       {self->tasks_, self->background_, process, environment.metrics, self->quiet_, self->users_, self->tokens_});
   RETURN_IF_ERROR(machine.status());
   self->machine_ = *std::move(machine);
@@ -54,7 +52,7 @@ absl::Status OfflineMachine::run_tasks() {
 
 absl::Status OfflineMachine::apply(const raft::Entry& entry) {
   CHECK(!is_closed_);
-  const bool should_apply = machine_->begin_entry(entry.index, entry.term);
+  const bool should_apply = machine_->begin_entry(entry.index, entry.term, entry.data.view());
   if (entry.type == raft::EntryType::conf_change) {
     if (const auto change = raft::decode_conf_change(entry.data); change.ok())
       machine_->apply_conf_change(*change, should_apply);

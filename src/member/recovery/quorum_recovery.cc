@@ -278,7 +278,7 @@ absl::Status check_arguments(const ToolEnvironment& tool, const RecoverOptions& 
     for (size_t j = 0; j < i; ++j)
       if (are_same_file(tool, directories[i], directories[j]))
         return invalid_argument(fmt::format("{} and {} are the same directory", directories[j], directories[i]));
-  if (options.bump_revision == 0 || options.bump_revision > uint64_t{INT64_MAX} / 4)
+  if (options.bump_revision == 0U || options.bump_revision > uint64_t{INT64_MAX} / 4)
     return invalid_argument("--bump-revision must be between 1 and 2^61");
   if (options.disable_auth && !options.drop_corrupt) return invalid_argument("--disable-auth needs --drop-damaged");
   if (options.data_dir.empty()) return invalid_argument("--data-dir must not be empty");
@@ -355,7 +355,9 @@ absl::Status recover(const ToolEnvironment& tool, const RecoverOptions& options,
   if (options.dry_run) return absl::OkStatus();
 
   RETURN_IF_ERROR(name_new_member(tool, options, salvage.cluster.find(plan.best->data.identity.node_id), config));
-  const Revision revision = salvage.revision + static_cast<int64_t>(options.bump_revision);
+  const Revision revision = options.bump_revision
+                                ? salvage.revision + static_cast<int64_t>(*options.bump_revision)
+                                : revision_after_restore(salvage.revision, tool.clock.unix_nanoseconds());
   tool.print("The new cluster in {} will have one member, {}, and start at revision {}.\n", options.data_dir,
              escape_controls(membership::to_string(config.initial_cluster)), revision.value);
   if (!options.yes) RETURN_IF_ERROR(tool.dialog.confirm("Create it?"));

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -16,7 +17,7 @@ struct RecoverOptions {
   std::vector<std::string> old_wal_dirs;
   std::string name;
   std::vector<std::string> peer_urls;
-  uint64_t bump_revision = 1'000'000'000;
+  std::optional<uint64_t> bump_revision;  // replaces revision_after_restore()
   bool yes = false;
   bool dry_run = false;
   bool drop_corrupt = false;

@@ -74,6 +74,10 @@ uint64_t UserRecords::revision() const {
   return found != values.end() && found->second.size() == 8 ? wire::read_be64(found->second.data()) : 0;
 }
 
+uint64_t UserRecords::changes() const { return auth::changes_of(revision()); }
+
+bool UserRecords::grants_the_same(const UserRecords& other) const { return user_differences(*this, other).empty(); }
+
 uint64_t UserRecords::digest() const {
   backend::RecordsDigest digest;
   for (const auto& [key, value] : values) digest.add(key.first, key.second, value);
@@ -119,7 +123,7 @@ absl::StatusOr<std::string> replace_users(backend::Engine& database, UserRecords
   if (stays_enabled && !has_root_user(newer))
     return failed_precondition(
         "the restored data is protected by authentication, but the newer users don't include a root user");
-  if (newer.revision() < older.revision())
+  if (newer.changes() < older.changes() && newer.revision() < older.revision())
     return failed_precondition(
         "the other users are older than those of the restored data, or belong to another cluster");
   if (stays_enabled) newer.values[{Bucket::auth, std::string(auth::kEnabledKey)}] = kAuthEnabled;

@@ -18,7 +18,9 @@ struct UserRecords {
 
   bool is_enabled() const;
   bool has_users() const;
-  uint64_t revision() const;  // counts the changes of users and roles
+  uint64_t revision() const;
+  uint64_t changes() const;                              // of users and roles
+  bool grants_the_same(const UserRecords& other) const;  // compares the users and roles
   // Is equal for equal records, in every process.
   uint64_t digest() const;
   // Returns sentences for the operator: "Authentication is enabled. Users: "app", "root"."
@@ -29,7 +31,8 @@ UserRecords read_users(backend::Engine& database);
 absl::StatusOr<UserRecords> read_users(backend::DatabaseFile& file);
 
 // Replaces the records of `database`, and returns sentences that name the differences. Authentication stays enabled if
-// `database` has it. FailedPrecondition if `newer` has no root user for that, or has seen fewer changes.
+// `database` has it. FailedPrecondition if `newer` has no root user for that, or has seen fewer changes and
+// no later restore.
 absl::StatusOr<std::string> replace_users(backend::Engine& database, UserRecords newer);
 
 }  // namespace holdfast::recovery

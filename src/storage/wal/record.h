@@ -7,7 +7,7 @@
 //   record   = 08 type  10 crc  [1a size data]   proto2 walpb.Record
 //   crc      = CRC-32C over the data of this and all earlier records of the WAL.
 //              A crc record repeats the previous record's crc, which doesn't cover its data. One without data begins
-//              each segment. One with data is a sync point (sync_point.h), which etcd ignores.
+//              each segment. etcd ignores the data of the others: sync points (sync_point.h) and slots (parity.h).
 //
 // The payloads of state and snapshot records include their zero fields, as in etcd 3.4 to 3.7. Entries omit type 0, as
 // in 3.7.

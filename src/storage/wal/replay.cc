@@ -5,6 +5,7 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "wal/decoder.h"
+#include "wal/parity.h"
 #include "wal/record.h"
 #include "wal/wal.h"
 
@@ -255,7 +256,7 @@ absl::StatusOr<OpenSegments> open_for_read(env::FileSystem& files, const std::st
   OpenSegments open;
   for (const SegmentName& name : names) {
     const std::string path = directory + "/" + name.text();
-    auto file = files.open(path, env::OpenMode::read);
+    auto file = open_restored(files, path);
     if (!file.ok()) return file.status();
     open.sources.push_back({path, file->get()});
     open.files.push_back(*std::move(file));

@@ -5,9 +5,11 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/mutant.h"
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "wal/decoder.h"
+#include "wal/parity.h"
 
 namespace holdfast::wal {
 
@@ -354,7 +356,7 @@ absl::Status Salvager::take(const FramedRecord& record) {
 
 absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_view suffix) {
   const std::string path = fmt::format("{}/{}{}", directory_, name.text(), suffix);
-  auto file = files_.open(path, env::OpenMode::read);
+  auto file = open_restored(files_, path);
   RETURN_IF_ERROR(file.status());
   const absl::StatusOr<uint64_t> size = (*file)->size();
   RETURN_IF_ERROR(size.status());
@@ -399,7 +401,7 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
     note_hole("a record that was written completely is corrupt");
     may_be_stale_ = !resume && log.salt != 0;  // a misdirected write may have put older records here
     if (next && (!resume || next->end <= resume->first)) resume = {next->end, next->crc};  // only its payload
-    if (!resume) {
+    if (!resume || mutant("wal.salvage_ends_at_corruption")) {
       if (used_bytes_ > witnessed.offset + kSectorBytes) last_hole_.offset = used_bytes_;
       break;
     }
@@ -412,7 +414,7 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
 void Salvager::apply_witness(const Witness& witness) {
   // A corrupt WAL may have lost all its sync points. Otherwise, a different salt means that the WAL was replaced.
   const bool may_be_own = !log.corruption.ok() && (log.metadata.empty() || log.metadata == witness.metadata);
-  if (log.salt == 0 ? !may_be_own : log.salt != witness.point.salt) return;
+  if (log.salt == 0 ? !may_be_own && !witness.is_own : log.salt != witness.point.salt) return;
   log.metadata = witness.metadata;
   const Position position = witness.point.position;
   if (position < verified_) return;
@@ -441,7 +443,7 @@ absl::StatusOr<SalvagedLog> salvage(env::FileSystem& files, const std::string& d
   NullLogger quiet;
   const auto names = list_segments(files, quiet, directory);
   RETURN_IF_ERROR(names.status());
-  const auto stored = read_witness(files, witness_path);
+  const auto stored = find_witness(files, directory, witness_path);
   RETURN_IF_ERROR(stored.status());
   const std::optional<Witness>& witness = *stored;
   Salvager salvager(files, directory);

@@ -38,7 +38,7 @@ struct LogFragments {
 // How much is known about the last records that a member wrote. Sent between members, so the numbers must not change.
 enum class LogEnd : uint8_t {
   intact,
-  torn,       // the last write looks interrupted
+  torn,       // the last write was interrupted, so nothing in it was acknowledged
   truncated,  // records are missing up to the witness, and perhaps after it
   corrupt,    // a completely written record is unreadable, and no sync point says what it was
 };

@@ -1,6 +1,7 @@
 #include "wal/segment_scrub.h"
 
 #include <algorithm>
+#include <tuple>
 
 #include "base/errors.h"
 #include "wal/segments.h"
@@ -27,7 +28,7 @@ absl::StatusOr<std::unique_ptr<SegmentScrub>> SegmentScrub::open(env::FileSystem
     const std::string path = directory + "/" + name.text();
     auto file = files.open(path, env::OpenMode::read_uncached);
     RETURN_IF_ERROR(file.status());
-    if (sources.empty()) scrub->sequence_ = name.sequence;
+    if (sources.empty()) std::tie(scrub->sequence_, scrub->path_) = std::tie(name.sequence, path);
     sources.push_back({path, scrub->files_.emplace_back(*std::move(file)).get()});
   }
   if (sources.empty()) return nullptr;

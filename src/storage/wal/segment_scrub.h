@@ -22,11 +22,13 @@ class SegmentScrub {
   static absl::StatusOr<std::unique_ptr<SegmentScrub>> open(env::FileSystem& files, const std::string& directory,
                                                             Position end, uint64_t sequence);
   uint64_t sequence() const { return sequence_; }
+  const std::string& path() const { return path_; }
   uint64_t last_sequence() const { return last_sequence_; }  // of the WAL, when this segment was opened
   // Verifies about `bytes` more. Returns true at the end of the segment. Errors: Fault::corrupt, or an I/O error.
   absl::StatusOr<bool> step(size_t bytes);
 
  private:
+  std::string path_;
   uint64_t sequence_ = 0, last_sequence_ = 0;
   uint64_t end_ = 0;                               // the offset up to which records are expected
   std::vector<std::unique_ptr<env::File>> files_;  // the segment, and the next one, which has its final CRC

@@ -53,7 +53,6 @@ std::string encode(const Witness& witness) {
   writer.put_bytes(1, point);
   writer.put_bytes(2, witness.metadata);
   writer.put_uint64(3, crc32c(witness.metadata));
-  writer.put_bytes(4, witness.boot_id);  // needs no checksum: a wrong ID only delays an election
   // If the file grew with the record, a power failure could keep the old length, and cut the record short.
   bytes.resize(kWitnessBytes);
   return bytes;
@@ -67,11 +66,11 @@ absl::StatusOr<std::optional<Witness>> read_witness(env::FileSystem& files, cons
   if (absl::IsNotFound(status) || absl::IsDataLoss(status)) return std::nullopt;
   RETURN_IF_ERROR(status);
   wire::Reader reader({bytes, sizeof bytes});
-  wire::Field payload, metadata, checksum, boot_id;
+  wire::Field payload, metadata, checksum;
   if (!reader.next(payload) || !reader.next(metadata) || !reader.next(checksum)) return std::nullopt;
   const std::optional<SyncPoint> point = decode_sync_point(payload.bytes);
   if (!point || checksum.varint != crc32c(metadata.bytes)) return std::nullopt;
-  return Witness{*point, std::string(metadata.bytes), reader.next(boot_id) ? std::string(boot_id.bytes) : ""};
+  return Witness{*point, std::string(metadata.bytes)};
 }
 
 void TermHistory::on_entry(EntryId id) {

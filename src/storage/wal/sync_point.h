@@ -40,8 +40,8 @@ std::optional<SyncPoint> decode_sync_point(std::string_view payload);
 
 struct Witness {
   SyncPoint point;
-  std::string metadata;      // as in the header of each segment
-  std::string boot_id = {};  // of the writer (env::FileSystem); empty while the end of the WAL is unconfirmed
+  std::string metadata;  // as in the header of each segment
+  bool is_own = false;   // not stored; true if it is known to be from this WAL, even if no sync point is readable
 };
 std::string encode(const Witness& witness);
 // Returns nullopt if `path` is empty, or if the file is missing or corrupt. Other I/O errors are returned.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <utility>
 
 #include "base/check.h"
 #include "base/coverage_probe.h"
@@ -101,7 +102,6 @@ absl::Status Wal::rewrite(const WalEnvironment& environment, const WalOptions& o
   env::FileSystem& files = environment.files;
   Wal wal(environment, options, without_trailing_slashes(directory), old.metadata);
   if (old.salt != 0) wal.sync_point_.salt = old.salt;
-  RETURN_IF_ERROR(wal.check_witness(old.salt));
   const auto names = list_segments(files, environment.logger, directory);
   RETURN_IF_ERROR(names.status());
   RETURN_IF_ERROR(wal.open_segments({names->back()}));  // for its lock
@@ -133,8 +133,7 @@ absl::Status Wal::create_in(const std::string& temporary, const SegmentName& nam
   reserved_ = is_small_ ? kSmallTailBytes : options_.segment_bytes;
   RETURN_IF_ERROR(segments_.back().file->preallocate(reserved_));
 
-  writer_.put_crc();
-  writer_.put(RecordType::metadata, metadata_);
+  begin_segment();
   writer_.put(RecordType::snapshot, encode(base));
   terms_ = TermHistory({base.term, base.index});
   // The witness counts only if the salt survives, so the last sector must not have the only sync point.
@@ -198,6 +197,7 @@ absl::StatusOr<Wal::Opened> Wal::open(const WalEnvironment& environment, const W
   const auto names = segments_from(environment.files, environment.logger, wal->directory_, from.index);
   if (!names.ok()) return names.status();
   RETURN_IF_ERROR(wal->open_segments(*names));
+  RETURN_IF_ERROR(wal->restore_tail());
   absl::StatusOr<Contents> contents = wal->read(from);
   if (!contents.ok()) return contents.status();
   return Opened{std::move(wal), {from.index, from.term, {}}, *std::move(contents)};
@@ -221,6 +221,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, 
   if (!names.ok()) return names.status();
   const std::vector<SegmentName> run = newest_run(*names);
   RETURN_IF_ERROR(wal->open_segments(run));
+  RETURN_IF_ERROR(wal->restore_tail());
   Decoder decoder(sources_of(wal->directory_, wal->segments_));
   Replay replay(run, guess);
   replay.omit_payloads(omits_payload);
@@ -251,18 +252,25 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, 
 // Checks that the decoder has stopped at the real end of the WAL, and not at lost records.
 absl::Status Wal::check_end(const Replay& replay, Decoder& decoder) const {
   if (mutant("wal.corruption_is_torn_tail")) return absl::OkStatus();
-  const auto witness = read_witness(environment_.files, options_.witness_path);
-  RETURN_IF_ERROR(witness.status());
-  const SyncPoint point = witness->value_or(Witness()).point;
+  ASSIGN_OR_RETURN(const auto witness, find_witness(environment_.files, directory_, options_.witness_path));
   const Position end{segments_.back().name.sequence, decoder.last_offset()};
-  if (point.salt == replay.salt() && point.position > end)
+  if (witness && (witness->is_own || witness->point.salt == replay.salt()) && witness->point.position > end)
     return fault_status(Fault::corrupt, "wal: durable records are missing after the one " + decoder.position());
   const absl::StatusOr<bool> is_clean = decoder.only_zeros_follow();
   if (!is_clean.ok() || (*is_clean && !replay.ends_in_torn_sync_point())) return is_clean.status();
   const absl::StatusOr<SalvagedLog> tail = salvage(environment_.files, directory_, {}, end.sequence, kNoEntries);
-  RETURN_IF_ERROR(tail.ok() ? tail->corruption : tail.status());
-  if (!options_.keeps_torn_tail) return absl::OkStatus();
-  return fault_status(Fault::torn_tail, "wal: a write was interrupted after the record " + decoder.position());
+  return tail.ok() ? tail->corruption : tail.status();
+}
+
+void Wal::begin_segment() {
+  writer_.put_crc();
+  writer_.put(RecordType::metadata, metadata_);
+  parity_.reset();
+  // On a full disk, the records come first.
+  constexpr uint64_t kWanted = kSlotsEnd + kBlockBytes;
+  if (!writes_sync_points() || (reserved_ < kWanted && !segments_.back().file->preallocate(kWanted).ok())) return;
+  reserved_ = std::max(reserved_, kWanted);
+  parity_ = ParityWriter::begin_segment(writer_);
 }
 
 // Everything before the end of the buffer must be durable before the buffer becomes part of the WAL.
@@ -279,31 +287,13 @@ void Wal::add_sync_point() {
   writer_.put_crc(encoded_sync_point_);
 }
 
-// The witness isn't fsynced, so it is up to date only until the machine reboots. A WAL without sync points (`salt` is 0),
-// as from etcd or a restore, isn't expected to have one. If it has, it may have lost all that was appended since.
-absl::Status Wal::check_witness(uint64_t salt) {
-  if (!writes_sync_points()) return absl::OkStatus();
-  const auto witness = read_witness(environment_.files, options_.witness_path);
-  RETURN_IF_ERROR(witness.status());
-  const std::optional<Witness>& stored = *witness;
-  const bool is_current = stored && stored->point.salt == salt && !boot_id_.empty() && stored->boot_id == boot_id_;
-  has_unconfirmed_end_ = !is_current && (stored || salt != 0);
-  return absl::OkStatus();
-}
-
-void Wal::confirm_end() {
-  has_unconfirmed_end_ = false;
-  if (health_.ok()) update_witness();
-}
-
 // Copies the newest sync point, which must be true by now, without an fsync. A failure is ignored, because the member
 // must keep running on a full disk.
 void Wal::update_witness() {
   if (!writes_sync_points()) return;
   if (witness_ == nullptr)
     witness_ = environment_.files.open(options_.witness_path, env::OpenMode::create_or_open).value_or(nullptr);
-  const Witness witness{sync_point_, metadata_, has_unconfirmed_end_ ? "" : boot_id_};
-  if (witness_ != nullptr) witness_->write_at(0, encode(witness)).IgnoreError();
+  if (witness_ != nullptr) witness_->write_at(0, encode(Witness{sync_point_, metadata_})).IgnoreError();
 }
 
 absl::Status Wal::end_batch() {
@@ -321,6 +311,14 @@ absl::Status Wal::cut_after(uint64_t sequence) {
 absl::Status Wal::settle_tail() const {
   if (options_.fsync == Fsync::unsafe_no) return absl::OkStatus();
   return wal::settle_tail(environment_.files, environment_.logger, directory_);
+}
+
+absl::Status Wal::restore_tail() const {
+  ASSIGN_OR_RETURN(const bool is_restored, restore_sectors(*segments_.back().file));
+  if (!is_restored) return absl::OkStatus();
+  coverage_probe<"wal.sectors_restored">();
+  environment_.logger.info("restored the end of the WAL from its parity", {{"path", directory_ + "/" + tail_name()}});
+  return absl::OkStatus();
 }
 
 absl::Status Wal::open_segments(const std::vector<SegmentName>& names) {
@@ -352,7 +350,6 @@ absl::StatusOr<Contents> Wal::read(const SnapshotRecord& from) {
 
 absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decoder& decoder, const SnapshotRecord& from,
                                                std::vector<raft::Entry> entries) {
-  RETURN_IF_ERROR(check_witness(replay.salt()));
   metadata_ = replay.metadata();
   state_ = replay.hard_state();
   last_index_ = replay.last_index();
@@ -365,13 +362,24 @@ absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decod
   terms_ = TermHistory({from.term, from.index});
   for (const raft::Entry& entry : entries) terms_.on_entry({entry.term, entry.index});
   add_sync_point();
+  env::File& tail = *segments_.back().file;
+  if (writes_sync_points()) {
+    ASSIGN_OR_RETURN(parity_, ParityWriter::resume(tail, written_));
+  }
+  // The member may acknowledge the last batch without writing again, although a crash has come before its slot.
+  if (parity_) {
+    RETURN_IF_ERROR(begin_writing());
+    // A full disk may refuse even to overwrite, and a member must still start.
+    if (absl::Status s = parity_->end_batch(tail, sync_point_); !s.ok() && !absl::IsResourceExhausted(s)) return s;
+  }
+  // So that a crash can't mix the bytes that were replaced with new records.
+  if (options_.fsync == Fsync::yes) RETURN_IF_ERROR(tail.sync());
   update_witness();
-  return Contents{metadata_, state_, std::move(entries), has_unconfirmed_end_};
+  return Contents{metadata_, state_, std::move(entries)};
 }
 
 // Replaces everything after the last valid record with zeros (WAL-11). A torn write may have left valid data after a
-// sector that it didn't reach. Once new records reach that place, it would be read as records. The fsync makes sure
-// that a crash can't mix old data with new records.
+// sector that it didn't reach. Once new records reach that place, it would be read as records.
 absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   env::File& tail = *segments_.back().file;
   const absl::StatusOr<uint64_t> size = tail.size();
@@ -387,9 +395,6 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   if (!absl::IsResourceExhausted(reserved)) RETURN_IF_ERROR(reserved);
   reserved_ = wanted;
   if (!reserved.ok()) reserved_ = tail.preallocate(*size).ok() ? *size : offset;
-  if (options_.fsync == Fsync::yes) {
-    RETURN_IF_ERROR(tail.sync());
-  }
   written_ = zeroed_ = offset;
   writer_ = RecordWriter(crc);
   return absl::OkStatus();
@@ -429,6 +434,8 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
   if (state.empty() && entries.empty()) return absl::OkStatus();
   const bool must_sync = sync == Sync::always || !entries.empty() ||
                          (!state.empty() && (state.term != state_.term || state.vote != state_.vote));
+  // A segment from etcd or from a restore has no slots.
+  if (must_sync && !parity_ && writes_sync_points()) RETURN_IF_ERROR(cut_after(segments_.back().name.sequence));
   RETURN_IF_ERROR(make_space_for(entries));
   // A large batch is written in parts, so that its buffer is reused while it is in the processor's cache.
   for (constexpr size_t kPartBytes = 512 << 10; entries.size() > 1; entries = entries.subspan(1)) {
@@ -479,17 +486,22 @@ absl::Status Wal::poison(absl::Status status) {
   return health_;
 }
 
+absl::Status Wal::begin_writing() {
+  if (std::exchange(has_written_, true) || !options_.before_first_write) return absl::OkStatus();
+  const absl::Status status = options_.before_first_write();
+  return status.ok() ? status : poison(status);
+}
+
 absl::Status Wal::flush() {
   const std::string_view bytes = writer_.buffered();
   if (bytes.empty()) return absl::OkStatus();
-  if (!has_written_ && options_.before_first_write)
-    if (absl::Status s = options_.before_first_write(); !s.ok()) return poison(s);
-  has_written_ = true;
+  RETURN_IF_ERROR(begin_writing());
   const env::Instant start = environment_.clock.now();
   const absl::Status status = segments_.back().file->write_at(written_, bytes);
   instruments_->write_seconds.observe(env::in_seconds(environment_.clock.now() - start));
   if (!status.ok()) return poison(status);
   instruments_->write_bytes.add(static_cast<double>(bytes.size()));
+  if (parity_) parity_->add(bytes);
   written_ += bytes.size();
   writer_.clear();
   return zero_ahead(bytes.size());
@@ -520,6 +532,8 @@ absl::Status Wal::zero_ahead(size_t last_write_bytes) {
 absl::Status Wal::flush_and_sync() {
   RETURN_IF_ERROR(flush());
   if (options_.fsync == Fsync::unsafe_no) return absl::OkStatus();
+  if (parity_)
+    if (absl::Status s = parity_->end_batch(*segments_.back().file, sync_point_); !s.ok()) return poison(s);
   if (mutant("wal.ack_before_sync")) return absl::OkStatus();
   const env::Instant start = environment_.clock.now();
   const absl::Status status = segments_.back().file->sync_data();
@@ -558,8 +572,7 @@ absl::Status Wal::cut() {
   written_ = zeroed_ = 0;
   reserved_ = next->reserved_bytes;
   is_small_ = false;
-  writer_.put_crc();
-  writer_.put(RecordType::metadata, metadata_);
+  begin_segment();
   if (!state_.empty()) writer_.put(RecordType::state, encode(state_));
   add_sync_point();  // it will be true by the time the segment has its name
   RETURN_IF_ERROR(flush_and_sync());

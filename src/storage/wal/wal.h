@@ -33,6 +33,7 @@
 #include "env/metrics.h"
 #include "env/process.h"
 #include "raft/raftpb.h"
+#include "wal/parity.h"
 #include "wal/record.h"
 #include "wal/segments.h"
 #include "wal/sync_point.h"
@@ -55,20 +56,19 @@ using OmitsPayload = std::function<bool(const raft::Entry&)>;
 inline bool omit_all(const raft::Entry&) { return true; }
 
 struct WalOptions {
-  uint64_t segment_bytes = 64'000'000;  // WAL-02; at least 4,096
+  uint64_t segment_bytes = 64'000'000;  // WAL-02; at least 4,096, or with parity more than kSlotsEnd
   // Number of zero bytes that are written ahead of the records. The first write to reserved space changes the file
   // system's metadata, which makes an fsync take 1.5 times as long. Space that already contains zeros avoids that
   // (docs/decisions/0023). 0: none.
   uint64_t zero_ahead_bytes = 256 * 1024;
   Fsync fsync = Fsync::yes;
   size_t buffered_bytes_max = Thresholds().wal_buffered_bytes;
-  // The file for the witness (sync_point.h). If it is empty, or without fsync, the WAL gets no sync points.
+  // The file for the witness (sync_point.h). If it is empty, or without fsync, the WAL gets no sync points
+  // and no parity.
   std::string witness_path = {};
   // Called once, before the first record is written, on the thread that writes it. An error counts as a failed write.
   // May be empty.
   std::function<absl::Status()> before_first_write = {};
-  // Makes open_newest() fail with Fault::torn_tail instead of truncating, so that the caller can first ask its peers.
-  bool keeps_torn_tail = false;
 };
 
 // When save() calls fsync.
@@ -82,9 +82,6 @@ struct Contents {
   std::string metadata;
   raft::HardState hard_state;
   std::vector<raft::Entry> entries;  // consecutive, from snapshot.index + 1; the last ones may be uncommitted
-  // True if the disk may have lost further records without a trace, because the witness is missing or isn't known to be
-  // from this WAL and this boot. It stays true for later opens until Wal::confirm_end() is called.
-  bool has_unconfirmed_end = false;
 };
 
 class Decoder;
@@ -139,8 +136,6 @@ class Wal {
   absl::Status sync();
   // Writes the buffered records without an fsync. They then survive a process crash, but not a power failure.
   absl::Status write_buffered() { return health_.ok() ? flush() : health_; }
-  // Records that Contents::has_unconfirmed_end has been dealt with. It is false for further opens until the next reboot.
-  void confirm_end();
   // Begins a new segment, unless the tail's sequence number is already above `sequence`, or the disk is nearly full.
   absl::Status cut_after(uint64_t sequence);
   // Unlocks the segments that only contain entries before `index`, except the last of them, so that they can be purged.
@@ -171,11 +166,12 @@ class Wal {
                          const raft::HardState& state, std::span<const raft::Entry> entries);
   void buffer(const raft::HardState& state, std::span<const raft::Entry> entries);
   bool writes_sync_points() const { return !options_.witness_path.empty() && options_.fsync == Fsync::yes; }
+  void begin_segment();
   void add_sync_point();
-  absl::Status check_witness(uint64_t salt);
   void update_witness();
   absl::Status check_end(const Replay& replay, Decoder& decoder) const;
   absl::Status settle_tail() const;
+  absl::Status restore_tail() const;
   absl::Status open_segments(const std::vector<SegmentName>& names);
   bool release_before(Index index);
   absl::StatusOr<Contents> read(const SnapshotRecord& from);
@@ -186,6 +182,7 @@ class Wal {
   bool may_be_small(uint64_t used) const;
   bool grow_reserve(uint64_t used);
   absl::Status cut();
+  absl::Status begin_writing();
   absl::Status flush();
   absl::Status zero_ahead(size_t last_write_bytes);
   absl::Status flush_and_sync();
@@ -197,7 +194,6 @@ class Wal {
   const WalEnvironment environment_;
   const WalOptions options_;
   const std::string directory_;
-  const std::string boot_id_ = environment_.files.boot_id();
   std::unique_ptr<Instruments> instruments_;
   std::shared_ptr<SegmentPreparer> preparer_;
 
@@ -208,7 +204,7 @@ class Wal {
   SyncPoint sync_point_;            // the newest one
   std::string encoded_sync_point_;  // a member, to save an allocation
   std::unique_ptr<env::File> witness_;
-  bool has_unconfirmed_end_ = false;  // see Contents
+  std::optional<ParityWriter> parity_;  // if the tail has slots
   bool has_written_ = false;
   RecordWriter writer_;
   std::vector<LockedSegment> segments_;  // in order; the last is the tail

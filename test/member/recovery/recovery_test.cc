@@ -95,7 +95,7 @@ class WreckRun final : public ClusterRun {
  private:
   void start_clients() override { workload_.start(); }
   void stop_clients() override { workload_.stop(); }
-  void converge() override {}
+  std::string converge() override { return ""; }
   void judge() override {}
   void report_clients(SimReport&) override {}
 

@@ -1,6 +1,7 @@
 // Tests what the operations on snapshot files and on the directories of stopped members accept and refuse.
 #include "datadir/data_check.h"
 #include "datadir/member_identity.h"
+#include "recovery/new_cluster.h"
 #include "recovery/quorum_recovery.h"
 #include "test/member/recovery/tool_fixture.h"
 
@@ -80,6 +81,18 @@ TEST_F(StoppedMember, RecoveryRaisesTheRevision) {
   EXPECT_THAT(dialog.printed, HasSubstr("That is a majority"));
   EXPECT_EQ(hash_kv(tool, root.file("new/member/snap/db"), 0).value().revision, 104);
   EXPECT_THAT(files.list(options.data_dir).value(), testing::ElementsAre("member"));
+}
+
+TEST(RevisionAfterRestore, ExceedsWhatEarlierRestoresCanHaveReached) {
+  constexpr int64_t kSecond = 1'000'000'000, kNow = 1'800'000'000 * kSecond;
+  const Revision first = revision_after_restore(Revision(4), kNow);
+  const Revision second = revision_after_restore(first + 10, kNow + kSecond);
+  EXPECT_EQ(second, first + 1'000'000);
+  EXPECT_EQ(revision_after_restore(Revision(4), kNow + (2 * kSecond)), second + 1'000'000) << "an older snapshot";
+  const Revision ahead = first + first.value;
+  EXPECT_GT(revision_after_restore(ahead, kNow), ahead + 1'000'000'000);
+  EXPECT_EQ(revision_after_restore(ahead, kNow + kSecond), revision_after_restore(ahead, kNow) + 1'000'000);
+  EXPECT_EQ(revision_after_restore(Revision(4), 0), Revision(1'000'000'004)) << "a clock that isn't set";
 }
 
 TEST_F(StoppedMember, RecoveryLeavesNothingWithoutConfirmation) {

@@ -24,9 +24,17 @@ class SyncPointTest : public testing::Test {
     old_witness_ = disk_.peek("/witness", 0, SIZE_MAX);
     return wal;
   }
+  // With the slots, a single fault would be undone (parity_test.cc).
+  std::unique_ptr<sim::SimDisk> without_slots() {
+    auto copy = disk_.clone(1);
+    for (const std::string& path : copy->files_under("/wal"))
+      if (path.ends_with(".wal") && !options_.witness_path.empty())
+        copy->overwrite(path, kBlockBytes, std::string(kSlotsEnd - kBlockBytes - kFrameBytes, '\0'));
+    return copy;
+  }
   // Salvages the WAL as if a power failure had left the witness as write() did.
   SalvagedLog salvage_with_old_witness() {
-    const auto copy = disk_.clone(1);
+    const auto copy = without_slots();
     copy->overwrite("/witness", 0, old_witness_);
     return *salvage(*copy, "/wal", "/witness");
   }
@@ -34,14 +42,14 @@ class SyncPointTest : public testing::Test {
     return fault_of(Wal::open_newest(TestWorld(disk).world, options_, "/wal").status());
   }
   std::unique_ptr<sim::SimDisk> with_zeroed_sector(uint64_t offset) {
-    auto copy = disk_.clone(1);
+    auto copy = without_slots();
     copy->overwrite(path_, offset, std::string(kSectorBytes, '\0'));
     return copy;
   }
 
   sim::SimDisk disk_{1};
   TestWorld test_{disk_};
-  WalOptions options_{.segment_bytes = 16 << 10, .witness_path = "/witness"};
+  WalOptions options_{.segment_bytes = kSlotsEnd + (16 << 10), .witness_path = "/witness"};
   std::string path_ = "/wal/" + SegmentName().text();
   std::vector<raft::Entry> entries_;
   std::string old_witness_;
@@ -50,7 +58,7 @@ class SyncPointTest : public testing::Test {
 TEST_F(SyncPointTest, EachZeroedSectorIsCorruptionThatAnotherCopyRepairs) {
   write();
   const uint64_t end = read_witness(disk_, "/witness")->value().point.position.offset;
-  for (uint64_t offset = 0; offset < end; offset += kSectorBytes) {
+  for (uint64_t offset = 0; offset < end; offset = std::max(offset + kSectorBytes, kSlotsEnd)) {
     SCOPED_TRACE(offset);
     const auto copy = with_zeroed_sector(offset);
     EXPECT_EQ(open(*copy), Fault::corrupt);
@@ -58,7 +66,7 @@ TEST_F(SyncPointTest, EachZeroedSectorIsCorruptionThatAnotherCopyRepairs) {
     EXPECT_EQ(log.last, kLast);
     EXPECT_EQ(log.state, state(4, 7, kEntries - 1));
     const Index missing = log.fragments.trace({}, kLast).missing;
-    ASSERT_TRUE(missing || offset + kSectorBytes >= end);
+    ASSERT_TRUE(missing || offset == 0 || offset + kSectorBytes >= end);
     log.fragments.merge(*read_fragments(disk_, "/wal", Index(1), missing, SIZE_MAX));
     const TestWorld on_copy(*copy);
     ASSERT_EQ(Wal::rewrite(on_copy.world, options_, "/wal", log, {}, log.state, log.fragments.trace({}, kLast).entries),
@@ -119,7 +127,7 @@ TEST_F(SyncPointTest, RewrittenSegmentIsNeverTorn) {
   ASSERT_EQ(Wal::rewrite(test_.world, options_, "/wal", log, {}, log.state, entries_), absl::OkStatus());
   const Position end = read_witness(disk_, "/witness")->value().point.position;
   path_ = "/wal/" + SegmentName{end.sequence, Index(0)}.text();
-  for (uint64_t offset = 0; offset < end.offset; offset += kSectorBytes)
+  for (uint64_t offset = 0; offset < end.offset; offset = std::max(offset + kSectorBytes, kSlotsEnd))
     EXPECT_EQ(open(*with_zeroed_sector(offset)), Fault::corrupt) << offset;
 }
 
@@ -155,44 +163,6 @@ TEST_F(SyncPointTest, WitnessRevealsTheLossOfEachWriteAsSoonAsItIsSaved) {
   }
 }
 
-TEST_F(SyncPointTest, EndIsUnconfirmedFromARebootUntilItIsConfirmed) {
-  const auto reopen = [&] { return *Wal::open_newest(test_.world, options_, "/wal"); };
-  const auto rewrite = [&] {
-    const SalvagedLog log = *salvage(disk_, "/wal", "/witness");
-    EXPECT_EQ(Wal::rewrite(test_.world, options_, "/wal", log, {}, log.state, entries_), absl::OkStatus());
-  };
-  write();
-  rewrite();
-  EXPECT_FALSE(reopen().contents.has_unconfirmed_end);
-  disk_.write_back("/witness");
-  disk_.crash();
-  EXPECT_TRUE(reopen().contents.has_unconfirmed_end);
-  rewrite();
-  const raft::Entry next = entry(kEntries + 1, 4, "");
-  ASSERT_EQ(reopen().wal->save({}, {&next, 1}), absl::OkStatus());
-  EXPECT_TRUE(reopen().contents.has_unconfirmed_end);
-  reopen().wal->confirm_end();
-  EXPECT_FALSE(reopen().contents.has_unconfirmed_end);
-  ASSERT_TRUE(disk_.remove("/witness").ok());
-  EXPECT_TRUE(reopen().contents.has_unconfirmed_end);
-}
-
-// Without a sync point, such a WAL can't be told from one that has replaced the witness's own.
-TEST_F(SyncPointTest, EndIsUnconfirmedIfAllWritesSinceAMigrationAreLost) {
-  ASSERT_TRUE(Wal::create(test_.world, {.segment_bytes = options_.segment_bytes}, "/wal", "metadata").ok());
-  const std::string from_etcd = disk_.peek(path_, 0, SIZE_MAX);
-  {
-    const auto opened = *Wal::open_newest(test_.world, options_, "/wal");
-    EXPECT_FALSE(opened.contents.has_unconfirmed_end);
-    const raft::Entry first = entry(1, 1, "acknowledged");
-    ASSERT_EQ(opened.wal->save(state(1, 7, 0), {&first, 1}), absl::OkStatus());
-  }
-  disk_.overwrite(path_, 0, from_etcd);
-  const auto reopened = *Wal::open_newest(test_.world, options_, "/wal");
-  ASSERT_TRUE(reopened.contents.entries.empty());
-  EXPECT_TRUE(reopened.contents.has_unconfirmed_end);
-}
-
 // The copy's records have valid checksums among themselves, and may happen to begin where a record is expected.
 TEST_F(SyncPointTest, MisdirectedWriteDoesNotReviveAnOldHardState) {
   const auto wal = write();
@@ -223,7 +193,9 @@ TEST_F(SyncPointTest, NoticesAnotherSegmentsFirstSector) {
   const auto wal = write();
   ASSERT_TRUE(wal->cut_after(0).ok() && wal->save(state(5, 7, kEntries), {}).ok());
   disk_.overwrite("/wal/" + wal->tail_name(), 0, disk_.peek(path_, 0, kSectorBytes));
-  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
+  const SalvagedLog log = *salvage(disk_, "/wal", "/witness");
+  EXPECT_EQ(fault_of(log.corruption), Fault::corrupt);
+  EXPECT_EQ(log.state, state(5, 7, kEntries));
 }
 
 TEST_F(SyncPointTest, NoticesASnapshotThatWasLostWithThePreviousHardState) {

@@ -174,8 +174,7 @@ TEST_F(WalErrorTest, ReadErrorInALargeRecordIsNoTornTail) {
     FailingFileSystem files(disk_, failure);
     failure.begin();
     const auto found = read_entries(TestWorld(files).world, kDir, {});
-    EXPECT_EQ(is_injected(found.status()), !failure.failed().empty()) << found.status();
-    EXPECT_TRUE(!found.ok() || *found == large);
+    EXPECT_TRUE(found.ok() ? *found == large : is_injected(found.status())) << found.status();
   });
 }
 
