@@ -86,7 +86,7 @@ class Raft {
   MemberId lead_transferee() const { return leader_ ? leader_->transferee : kNone; }
   Index pending_conf_index() const { return leader_ ? leader_->pending_conf_index : Index(0); }
   uint64_t uncommitted_size() const { return leader_ ? leader_->uncommitted_size : 0; }
-  int election_elapsed() const { return election_elapsed_; }
+  int64_t election_elapsed() const { return election_elapsed_; }
   int randomized_election_timeout() const { return randomized_election_timeout_; }
   TextLogger& logger() const { return logger_; }
   // A counter that grows with each call that may change the values above. If it is unchanged, so are they.
@@ -203,7 +203,7 @@ class Raft {
   // Index of the last restored snapshot. Its configuration contains all changes up to here.
   Index configured_by_snapshot_;
   Index configured_at_;
-  int election_elapsed_ = 0;
+  int64_t election_elapsed_ = 0;  // a learner counts for as long as it has no leader
   int randomized_election_timeout_ = 0;
   Random random_;
 

@@ -3,6 +3,7 @@
 // Limit.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -26,6 +27,7 @@ struct Limit {
     if (amount > value) count_action();
     return amount <= value;
   }
+  Limit at_most(uint64_t other) const { return {std::min(value, other), actions}; }
 };
 
 // One field for each --limit-* flag. kLimitTable below gives the meaning and unit of each.
@@ -54,6 +56,22 @@ struct Limits {
   Limit audit_refusals{100};
   Limit alarms{256};
   Limit metric_series{4096};
+};
+
+// The limits that protect a member from the entries that it must apply. Members tell them to each other, and admit by
+// the smallest.
+struct ApplyLimits {
+  static ApplyLimits of(const Limits& limits) {
+    return {limits.index_memory.value, limits.auth_memory.value, limits.txn_copied_bytes.value,
+            limits.client_memory.value};
+  }
+  void lower_to(const ApplyLimits& other) {
+    *this = {std::min(index_memory, other.index_memory), std::min(auth_memory, other.auth_memory),
+             std::min(txn_copied_bytes, other.txn_copied_bytes), std::min(client_memory, other.client_memory)};
+  }
+  bool operator==(const ApplyLimits&) const = default;
+
+  uint64_t index_memory = INT64_MAX, auth_memory = INT64_MAX, txn_copied_bytes = INT64_MAX, client_memory = INT64_MAX;
 };
 
 // Describes one limit for operators. In `help`, "(0: X)" means that the flag value 0 selects the default X.
@@ -152,8 +170,8 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::index_memory, "limit-index-memory", "bytes",
      "Memory for the key index and the leases, including the heap fragmentation that deleted keys leave (0: a third of "
      "the container's memory above 64 MiB).",
-     "At 90%, new keys fail with `database space exceeded`; at 100%, so do updates and lease grants. Reads, deletes "
-     "and compactions continue."},
+     "New keys fail with `database space exceeded` when the live ones use 90%. At 100%, so do updates and lease "
+     "grants. Reads, deletes and compactions continue."},
     {&Limits::audit_refusals, "limit-audit-refusals", "lines",
      "Refused anonymous requests that the audit log records per host and minute. The limit is three times as high for "
      "all hosts together, and ten times as high per user. Logins, administrative requests and other requests count "

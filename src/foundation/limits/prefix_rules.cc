@@ -11,7 +11,6 @@
 #include "base/kubernetes_magic.h"
 #include "base/quantities.h"
 #include "base/text.h"
-#include "base/wire.h"
 #include "fmt/format.h"
 
 namespace holdfast::limits {
@@ -21,39 +20,6 @@ namespace {
 constexpr size_t kRulesMax = 4000, kPatternBytesMax = 1024, kWildcardsMax = 4, kReservedMax = 32;
 constexpr double kWeightMin = 0.01, kWeightMax = 100;
 constexpr int64_t kLimitMax = 1'000'000'000'000'000'000;
-
-// Without limits where only the control plane and kubelets write, because their size depends on that of the cluster.
-constexpr std::pair<std::string_view, int64_t> kKubernetesPreset[] = {
-    {"/registry/leases/", 200'000'000},
-    {"/registry/leases/*/", 50'000'000},
-    {"/registry/leases/kube-node-lease/", PrefixRule::kNoLimit},
-    {"/registry/leases/kube-system/", PrefixRule::kNoLimit},
-    {"/registry/masterleases/", PrefixRule::kNoLimit},
-    {"/registry/ranges/", PrefixRule::kNoLimit},
-    {"compact_rev_key", PrefixRule::kNoLimit}};
-
-constexpr std::string_view kRefusalText = "etcdserver: mvcc: database space exceeded: ";
-
-// Looks only at the first fields, because a value is untrusted input.
-std::string_view find_field(std::string_view message, uint32_t number) {
-  wire::Reader reader(message);
-  wire::Field field;
-  for (uint32_t i = 0; i < number && reader.next(field); ++i)
-    if (field.number == number) return field.bytes;
-  return {};
-}
-
-// Kubernetes stores its own kinds as protobuf, and custom resources as JSON or CBOR. In CBOR, 0x54 begins a timestamp's
-// 20 bytes.
-bool is_being_deleted(std::string_view value) {
-  constexpr uint32_t kTypeMeta = 1, kKind = 2, kRaw = 2, kMetadata = 1, kDeletionTimestamp = 9;
-  const std::string_view field = value.starts_with('{') ? R"("deletionTimestamp":")" : "deletionTimestamp\x54";
-  if (!value.starts_with(kKubernetesProtobufMagic)) return value.contains(field);
-  value.remove_prefix(kKubernetesProtobufMagic.size());
-  // An eviction first sets this condition. Jobs name it in their failure policy.
-  if (find_field(find_field(value, kTypeMeta), kKind) == "Pod" && value.contains("DisruptionTarget")) return true;
-  return !find_field(find_field(find_field(value, kRaw), kMetadata), kDeletionTimestamp).empty();
-}
 
 // Removes the number from the front of the text. Returns NaN if there is none.
 double take_number(std::string_view& text) {
@@ -122,60 +88,6 @@ absl::StatusOr<PrefixRule> parse_rule(const std::vector<std::string>& words) {
 
 }  // namespace
 
-WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view value) {
-  constexpr int64_t kUpdateGrowthMax = 256, kDeletionGrowthMax = 4096;  // a terminating namespace gains five conditions
-  constexpr int64_t kTimestampBytes = 10;
-  if (old_bytes == 0) return WriteKind::growth;
-  const int64_t growth = new_bytes - old_bytes - old_bytes / 8;
-  if (growth <= kDeletionGrowthMax && is_being_deleted(value)) return WriteKind::deletion;
-  // All that encryption shows of a new deletionTimestamp is that the value grows a little.
-  const int64_t added = new_bytes - old_bytes;
-  if (value.starts_with(kKubernetesEncryptedMagic) && added >= kTimestampBytes && added <= kDeletionGrowthMax)
-    return WriteKind::deletion;
-  return growth <= kUpdateGrowthMax ? WriteKind::update : WriteKind::growth;
-}
-
-int64_t DatabaseRoom::for_put(std::string_view key, int64_t old_bytes, int64_t new_bytes,
-                              std::string_view value) const {
-  constexpr int64_t kLeaseBytesMax = 2048, kDeletionFieldsBytesMax = 96;
-  const WriteKind kind = classify_put(old_bytes, new_bytes, value);
-  for (const auto& [prefix, limit] : kKubernetesPreset)
-    if (key.starts_with(prefix) && new_bytes <= kLeaseBytesMax &&
-        (limit == PrefixRule::kNoLimit || kind != WriteKind::growth))
-      return INT64_MAX;
-  // No compaction returns this room, so it isn't given to a mere guess.
-  const bool is_guess = value.starts_with(kKubernetesEncryptedMagic) && new_bytes - old_bytes > kDeletionFieldsBytesMax;
-  return kind == WriteKind::growth ? growth : kind == WriteKind::update || is_guess ? update : deletion;
-}
-
-absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes) {
-  return absl::ResourceExhaustedError(fmt::format("{}the prefix {} has a limit of {}", kRefusalText,
-                                                  go_quote(abbreviate(prefix, 200)), human_bytes(limit_bytes)));
-}
-
-absl::Status live_data_full_error() {
-  return absl::ResourceExhaustedError(
-      fmt::format("{}live keys nearly fill --quota-backend-bytes, and the rest is reserved for updates and deletions",
-                  kRefusalText));
-}
-
-absl::Status index_full_error() {
-  return absl::ResourceExhaustedError(
-      fmt::format("{}the key index nearly fills --limit-index-memory; give the members more memory", kRefusalText));
-}
-
-bool is_quota_refusal(const absl::Status& status) {
-  return absl::IsResourceExhausted(status) && message(status).starts_with(kRefusalText);
-}
-
-int64_t PrefixRule::headroom(WriteKind kind) const {
-  constexpr int64_t kDeletionBytesMin = 4'000'000;  // two updates of the largest object
-  const int64_t quarter = limit_bytes / 4;
-  return kind == WriteKind::growth   ? 0
-         : kind == WriteKind::update ? quarter
-                                     : quarter + std::max(quarter, kDeletionBytesMin);
-}
-
 absl::StatusOr<PrefixRules> PrefixRules::parse(std::string_view text) {
   PrefixRules rules;
   int number = 0;
@@ -188,7 +100,7 @@ absl::StatusOr<PrefixRules> PrefixRules::parse(std::string_view text) {
     if (const absl::Status status = rules.add_line(words, number); !status.ok())
       return invalid_argument(fmt::format("line {}: {}", number, message(status)));
   }
-  if (rules.has_preset_) rules.add_kubernetes_preset();
+  for (const std::string& root : rules.preset_roots_) rules.add_kubernetes_preset(root);
   std::set<std::string> lines;
   for (const PrefixRule& rule : rules.rules_)
     lines.insert(fmt::format("{} {} {} {} {}\n", rule.pattern, rule.limit_bytes, rule.weight, rule.only_warns,
@@ -200,9 +112,16 @@ absl::StatusOr<PrefixRules> PrefixRules::parse(std::string_view text) {
 }
 
 absl::Status PrefixRules::add_line(const std::vector<std::string>& words, int number) {
-  if (words.size() == 2 && words[0] == "preset" && !words[1].contains('=')) {
-    has_preset_ = true;
-    return words[1] == "kubernetes" ? absl::OkStatus() : invalid_argument("the only preset is kubernetes");
+  if (words.size() > 1 && words[0] == "preset" && !words[1].contains('=')) {
+    if (words[1] != "kubernetes") return invalid_argument("the only preset is kubernetes");
+    PrefixRule root{.pattern = words.size() > 2 ? words[2] : std::string(kKubernetesRoot)};
+    RETURN_IF_ERROR(parse_pattern(root));
+    if (words.size() > 3 || !root.pattern.starts_with('/') || root.parts.front() != root.pattern)
+      return invalid_argument("the preset takes only kube-apiserver's --etcd-prefix, such as /registry");
+    preset_roots_.insert(root.pattern.substr(0, root.pattern.find_last_not_of('/') + 1));
+    return preset_roots_.size() <= kReservedMax
+               ? absl::OkStatus()
+               : invalid_argument(fmt::format("there are more than {} presets", kReservedMax));
   }
   absl::StatusOr<PrefixRule> rule = parse_rule(words);
   RETURN_IF_ERROR(rule.status());
@@ -211,26 +130,36 @@ absl::Status PrefixRules::add_line(const std::vector<std::string>& words, int nu
   if (rule->is_reserved) reserved_.insert(rule->parts.front());
   if (reserved_.size() > kReservedMax)
     return invalid_argument(fmt::format("there are more than {} reserved prefixes", kReservedMax));
-  return add(*std::move(rule));
+  const uint32_t node = node_of(*rule);
+  if (nodes_[node].rule != kNone) return invalid_argument(rule->pattern + " has a rule already");
+  nodes_[node].rule = static_cast<uint32_t>(rules_.size());
+  rules_.push_back(*std::move(rule));
+  return absl::OkStatus();
 }
 
-// The file's own rule for one of these prefixes keeps its limit and weight.
-void PrefixRules::add_kubernetes_preset() {
-  for (const auto& [name, limit_bytes] : kKubernetesPreset) {
-    const std::string prefix(name);
-    PrefixRule preset{.pattern = prefix, .parts = absl::StrSplit(prefix, "*/")};
-    // It would override the limit and weight of the operator's own rule for the parent.
-    if (preset.parts.size() > 1 && find(preset.parts.front())->line != 0) continue;
-    const uint32_t node = node_of(preset);
-    if (nodes_[node].rule == kNone) {
-      nodes_[node].rule = static_cast<uint32_t>(rules_.size());
-      rules_.push_back(std::move(preset));
-    }
-    PrefixRule& rule = rules_[nodes_[node].rule];
-    if (rule.limit_bytes == PrefixRule::kNoLimit) rule.limit_bytes = limit_bytes;
-    rule.is_reserved = rule.parts.size() == 1;
-    if (rule.is_reserved) reserved_.insert(prefix);
+// The control plane's directories get no limit, because their size depends on that of the cluster.
+void PrefixRules::add_kubernetes_preset(const std::string& root) {
+  constexpr int64_t kLeasesBytes = 200'000'000, kNamespaceLeasesBytes = 50'000'000;
+  add_preset_rule(root + "/leases/", kLeasesBytes);
+  // It would override the limit and weight of the operator's own rule for the parent.
+  if (find(root + "/leases/")->line == 0) add_preset_rule(root + "/leases/*/", kNamespaceLeasesBytes);
+  for (const std::string_view directory : kKubernetesControlPlaneDirectories)
+    add_preset_rule(root + std::string(directory), PrefixRule::kNoLimit);
+  add_preset_rule(std::string(kKubernetesCompactionKey), PrefixRule::kNoLimit);
+}
+
+// The file's own rule for the pattern keeps its limit and weight.
+void PrefixRules::add_preset_rule(const std::string& pattern, int64_t limit_bytes) {
+  PrefixRule preset{.pattern = pattern, .parts = absl::StrSplit(pattern, "*/")};
+  const uint32_t node = node_of(preset);
+  if (nodes_[node].rule == kNone) {
+    nodes_[node].rule = static_cast<uint32_t>(rules_.size());
+    rules_.push_back(std::move(preset));
   }
+  PrefixRule& rule = rules_[nodes_[node].rule];
+  if (rule.limit_bytes == PrefixRule::kNoLimit) rule.limit_bytes = limit_bytes;
+  rule.is_reserved = rule.parts.size() == 1;
+  if (rule.is_reserved) reserved_.insert(pattern);
 }
 
 uint32_t PrefixRules::node_of(const PrefixRule& rule) {
@@ -241,14 +170,6 @@ uint32_t PrefixRules::node_of(const PrefixRule& rule) {
     node = descend(wildcard, rule.parts[i]);
   }
   return node;
-}
-
-absl::Status PrefixRules::add(PrefixRule rule) {
-  const uint32_t node = node_of(rule);
-  if (nodes_[node].rule != kNone) return invalid_argument(rule.pattern + " has a rule already");
-  nodes_[node].rule = static_cast<uint32_t>(rules_.size());
-  rules_.push_back(std::move(rule));
-  return absl::OkStatus();
 }
 
 uint32_t PrefixRules::add_node(Node node) {
@@ -326,13 +247,6 @@ std::vector<std::string_view> PrefixRules::reserved_below(std::string_view prefi
   for (auto each = reserved_.upper_bound(prefix); each != reserved_.end() && each->starts_with(prefix); ++each)
     if (found.empty() || !each->starts_with(found.back())) found.emplace_back(*each);
   return found;
-}
-
-bool PrefixRules::endangers_leader_election(const PrefixRule& rule) const {
-  constexpr std::string_view kLeases = "/registry/leases/kube-system/";
-  return rule.refuses_writes() && std::ranges::any_of(match(kLeases), [&](const Match& each) {
-           return &rules_[each.rule] == &rule && each.prefix_bytes < kLeases.size();
-         });
 }
 
 }  // namespace holdfast::limits

@@ -14,51 +14,11 @@
 
 namespace holdfast::limits {
 
-// What a write does to its keys. A full prefix refuses the kinds in this order (docs/decisions/0118).
-enum class WriteKind : uint8_t {
-  growth,    // a new key, or a much larger value
-  update,    // a value that barely grows
-  deletion,  // an update of a Kubernetes object that is being deleted
-};
-// `old_bytes` and `new_bytes` are the sizes of the key's current and next revision. The former is 0 for a new key.
-WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view value);
-
-// By how many bytes each kind of write may still increase the live data of a Kubernetes cluster's database.
-struct DatabaseRoom {
-  int64_t growth = INT64_MAX, update = INT64_MAX, deletion = INT64_MAX;  // may be negative
-  // Returns the room for one put; see classify_put(). Lease renewals and the control plane's own keys have no limit.
-  int64_t for_put(std::string_view key, int64_t old_bytes, int64_t new_bytes, std::string_view value) const;
-};
-
-// IndexRoom decides which writes fit into --limit-index-memory (docs/decisions/0128). Its figures are percentages of
-// that limit, which may differ between members.
-struct IndexRoom {
-  uint64_t used_percent = 0;        // by the key index and the leases
-  uint64_t fragmented_percent = 0;  // heap fragmentation beyond the usual amount, on the member that has the most
-
-  uint64_t percent() const { return used_percent + fragmented_percent; }
-  bool is_nearly_full() const { return percent() >= 75; }
-  bool refuses_new_keys() const { return percent() >= 90; }
-  // Updates and lease grants are refused too. They get extra room, because fragmentation can last until a restart.
-  bool is_full() const { return used_percent >= 100 || percent() >= 125; }
-  // Even the keys that DatabaseRoom exempts can't be created.
-  bool refuses_exempt_keys() const { return used_percent >= 112; }
-};
-
-// The errors for a write that `prefix`, the DatabaseRoom or the IndexRoom is too small for. They have the code
-// of EtcdError::no_space, and extend its text.
-absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes);
-absl::Status live_data_full_error();
-absl::Status index_full_error();
-bool is_quota_refusal(const absl::Status& status);
-
 // One line of the file, such as "/tenants/*/ limit=500MB weight=2".
 struct PrefixRule {
   static constexpr int64_t kNoLimit = INT64_MAX;
   bool is_nearly_full(int64_t bytes) const { return bytes > limit_bytes / 5 * 4; }
   bool refuses_writes() const { return limit_bytes != kNoLimit && !only_warns; }
-  // Returns by how many bytes such writes may exceed the limit.
-  int64_t headroom(WriteKind kind) const;
 
   // The prefix as written in the file. The wildcard "*/" matches one path segment.
   std::string pattern;
@@ -100,8 +60,6 @@ class PrefixRules {
   const PrefixRule* find(std::string_view prefix) const;
   // Returns the reserved prefixes that don't count towards the limit of `prefix`. They don't overlap.
   std::vector<std::string_view> reserved_below(std::string_view prefix) const;
-  // True if the limit of `rule` can refuse the lease renewals of Kubernetes' control plane because of other keys.
-  bool endangers_leader_election(const PrefixRule& rule) const;
 
  private:
   static constexpr uint32_t kNone = UINT32_MAX;
@@ -114,9 +72,9 @@ class PrefixRules {
     uint32_t child(uint8_t byte) const { return byte < children.size() ? children[byte] : 0; }
   };
 
-  absl::Status add(PrefixRule rule);
   absl::Status add_line(const std::vector<std::string>& words, int number);
-  void add_kubernetes_preset();
+  void add_kubernetes_preset(const std::string& root);
+  void add_preset_rule(const std::string& pattern, int64_t limit_bytes);
   uint32_t node_of(const PrefixRule& rule);  // creates it if necessary
   uint32_t descend(uint32_t node, std::string_view bytes);
   uint32_t add_node(Node node);
@@ -126,7 +84,7 @@ class PrefixRules {
   std::vector<PrefixRule> rules_;
   std::vector<Node> nodes_{1};
   std::set<std::string, std::less<>> reserved_;
-  bool has_preset_ = false;
+  std::set<std::string> preset_roots_;
   std::string digest_;
 };
 

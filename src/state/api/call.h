@@ -29,6 +29,8 @@ struct CallContext {
   // Identifies the client and tells whether it has cancelled. Must exist until the request completes. The default
   // stands for a request that the member makes itself.
   const limits::Requester* client = &limits::kOwnRequest;
+  // From then on, a member that is cut off refuses the request with try_elsewhere(), unless it may have taken effect.
+  env::Instant refuse_at = kNoDeadline;
 };
 
 // The completion callback of a request. Receives the serialized response, including its header, or an error. Callables

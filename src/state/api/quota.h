@@ -1,6 +1,6 @@
-// The size limit of the backend, and the estimated cost of writes (etcd storage/quota.go; PUT-15, TXN-16). A write is
-// checked twice. Before it is proposed, it is rejected if it would exceed the quota, and the NOSPACE alarm is raised
-// (GEN-15). When it is applied, it succeeds anyway, and the member raises the alarm (PUT-14).
+// The size limit of the backend, and the estimated cost of writes (etcd storage/quota.go; PUT-15, TXN-16). A write that
+// would exceed the quota is rejected before it is proposed, and the NOSPACE alarm is raised (GEN-15). One that is
+// committed succeeds anyway, and a member that it leaves above the quota raises the alarm (PUT-14).
 #pragma once
 
 #include <cstdint>
@@ -9,7 +9,6 @@
 #include "api/etcd_rules.h"
 
 namespace etcdserverpb {
-class PutRequest;
 class TxnRequest;
 }  // namespace etcdserverpb
 
@@ -24,7 +23,6 @@ inline constexpr int64_t kLeaseCostBytes = 64;
 inline int64_t put_cost(std::string_view key, std::string_view value) {
   return kPutOverheadBytes + static_cast<int64_t>(key.size() + value.size());
 }
-int64_t cost(const etcdserverpb::PutRequest& request);
 // Returns the cost of the more expensive branch, as the etcd release `rules` computes it (older releases don't count
 // nested txns). A txn without puts costs 0 and is always accepted.
 int64_t cost(const etcdserverpb::TxnRequest& request, Release rules = kOwnRelease);
@@ -36,11 +34,7 @@ class Quota {
   explicit Quota(int64_t configured_bytes) : limit_(configured_bytes == 0 ? kQuotaBytesDefault : configured_bytes) {}
   // Negative: no limit.
   int64_t limit_bytes() const { return limit_; }
-  // True if a write of `cost_bytes` keeps the database below the limit. The caller chooses whether the current size,
-  // `backend_bytes`, includes free pages (dbSize, as in etcd) or not (dbSizeInUse; BKT-15).
-  bool has_capacity(int64_t backend_bytes, int64_t cost_bytes) const {
-    return cost_bytes == 0 || limit_ < 0 || backend_bytes + cost_bytes < limit_;
-  }
+  bool is_reached_by(int64_t backend_bytes) const { return limit_ > 0 && backend_bytes >= limit_; }
 
  private:
   int64_t limit_;

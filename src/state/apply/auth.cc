@@ -138,9 +138,10 @@ void apply_user_delete(State& state, const Invocation& call, Result& result) {
 void apply_user_change_password(State& state, const Invocation& call, Result& result) {
   if (!may_change(state, call, result)) return;
   const pb::AuthUserChangePasswordRequest& change = call.request.message().auth_user_change_password();
-  finish(state, state.environment.auth.change_password(change.name(), password_hash(change, call.request.id())),
+  const auto log_out = [&] { state.environment.tokens.remove_user(change.name()); };
+  finish(state,
+         state.environment.auth.change_password(change.name(), password_hash(change, call.request.id()), log_out),
          "changed a password of a user", {{"user-name", change.name()}}, result);
-  if (result.status.ok()) state.environment.tokens.remove_user(change.name());
 }
 
 void apply_user_grant_role(State& state, const Invocation& call, Result& result) {

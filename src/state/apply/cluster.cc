@@ -1,6 +1,8 @@
 // Applies the commands and conf changes that change the cluster (CLU-05, CLU-08, MEM-06..09, VER-01, VER-07, VER-08).
 // Changes that the backend already contains aren't stored again. But versions, attributes and downgrades still
 // update the state in memory, as in etcd.
+#include <algorithm>
+
 #include "apply/commands.h"
 #include "base/check.h"
 #include "base/errors.h"
@@ -40,8 +42,27 @@ void apply_cluster_version(State& state, const Invocation& call, Result&) {
   }
 }
 
+namespace {
+
+// Every member announces itself before it serves, so the first announcement precedes all requests of clients. A release
+// that ignores the mark may have served already.
+void begin_restored_cluster(State& state, Revision first) {
+  if (!state.is_restored()) return;
+  state.backend->erase(backend::Bucket::meta, backend::kRestoredKey);
+  const auto has_served = [](const auto& member) { return !member.second.client_urls.empty(); };
+  if (!first || std::ranges::any_of(state.cluster.members(), has_served)) return;
+  state.store->skip_to(std::max(first, state.store->current_revision() + 1));
+  state.write(state.environment.auth.expire_tokens(first.value));
+  if (state.observer != nullptr) state.observer->on_store_installed(state.store);
+  state.environment.log.info("the restored cluster starts at a new revision; all older ones are compacted",
+                             {{"revision", state.store->current_revision()}});
+}
+
+}  // namespace
+
 void apply_member_attributes(State& state, const Invocation& call, Result&) {
   const auto& command = call.request.message().cluster_member_attr_set();
+  if (call.should_apply) begin_restored_cluster(state, Revision(command.first_revision()));
   const auto& urls = command.member_attributes().client_urls();
   const MemberId id(command.member_id());
   RecordChanges records;

@@ -114,12 +114,10 @@ std::unique_ptr<Response> make_response(bool has_waiter, const mvcc::Store& stor
 
 void apply_lease_grant(State& state, const Invocation& call, Result& result) {
   const pb::LeaseGrantRequest& grant = call.request.message().lease_grant();
-  const bool has_capacity = state.quota.has_capacity(state.backend->quota_size(), api::kLeaseCostBytes);
   auto record = state.leases.grant(LeaseId(grant.id()), grant.ttl(), state.environment.owner.now());
   result.status = record.status();
   if (!record.ok()) return;
   state.backend->put(Bucket::lease, lease::record_key(record->id), lease::record_value(*record));
-  result.exceeds_quota = !has_capacity;
   auto response = make_response<pb::LeaseGrantResponse>(call.has_waiter, *state.store);
   if (response) {
     response->set_id(record->id.value);

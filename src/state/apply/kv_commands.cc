@@ -1,8 +1,8 @@
-// Applies the Range, Put, DeleteRange and Txn commands: checks permissions, then the quota, then changes the store
-// (PUT-13).
+// Applies the Range, Put, DeleteRange and Txn commands: checks permissions, then changes the store (PUT-13).
 #include <algorithm>
 
 #include "api/checks.h"
+#include "api/quota.h"
 #include "apply/commands.h"
 #include "apply/kv_operations.h"
 #include "apply/range.h"
@@ -49,7 +49,6 @@ void apply_put(State& state, const Invocation& call, Result& result) {
   const api::PutView& put = call.request.put();
   result.status = api::check_put(state.environment.auth, state.leases.key_finder(), call.request.caller(), put);
   if (!result.status.ok()) return;
-  const bool has_capacity = state.quota.has_capacity(state.backend->quota_size(), api::put_cost(put.key, put.value));
   mvcc::WriteTxn txn = state.store->write();
   const auto lease_exists = [&state](LeaseId id) { return state.leases.contains(id); };
   result.status = check_put_target(txn, lease_exists, put);
@@ -65,7 +64,6 @@ void apply_put(State& state, const Invocation& call, Result& result) {
   }
   state.end(txn);
   if (!result.status.ok()) response.reset();
-  result.exceeds_quota = !has_capacity;
   result.response = std::move(response);
 }
 
@@ -86,15 +84,13 @@ void apply_delete_range(State& state, const Invocation& call, Result& result) {
 void apply_txn(State& state, const Invocation& call, Result& result) {
   const pb::TxnRequest& txn = call.request.message().txn();
   const api::Release rules = state.releases.oldest();
-  const int64_t cost = api::cost(txn, rules);
-  if (cost > 0 && state.is_restricted_by(AlarmType::nospace)) {
+  if (state.is_restricted_by(AlarmType::nospace) && api::cost(txn, rules) > 0) {
     coverage_probe<"apply.txn_refused_by_alarm">();
     result.status = error(EtcdError::no_space);
     return;
   }
   result.status = api::check_txn(state.permissions(), state.leases.key_finder(), call.request.caller(), txn, rules);
   if (!result.status.ok()) return;
-  const bool has_capacity = state.quota.has_capacity(state.backend->quota_size(), cost);
   if (is_txn_read_only(txn)) {
     mvcc::ReadTxn read = state.store->read();
     auto response = read_txn(read, txn, nullptr, response_budget_for(state, result));
@@ -121,7 +117,6 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
       backend::after_write(execute_txn(write, txn, path, response.get(), response_budget_for(state, result)));
   state.end(write);
   if (!result.status.ok()) response.reset();
-  result.exceeds_quota = !has_capacity;
   result.response = std::move(response);
 }
 

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <optional>
+#include <ranges>
 #include <span>
+#include <tuple>
 
 #include "apply/range_pieces.h"
 #include "base/check.h"
@@ -199,23 +201,19 @@ bool hold(mvcc::TxnRead& txn, std::span<const pb::Compare* const> compares, limi
 }
 
 bool all_hold(mvcc::TxnRead& txn, const Compares& compares, limits::StopToken* stop) {
-  std::vector<const pb::Compare*> group;
-  for (int i = 0; i < compares.size(); ++i) {
-    const pb::Compare* const compare = &compares[i];
-    if (compare->range_end().empty()) {
-      if (!hold(txn, {&compare, 1}, stop)) return false;
-      continue;
-    }
-    const auto same_range = [compare](const pb::Compare& other) {
-      return other.range_end() == compare->range_end() && other.key() == compare->key();
-    };
-    if (std::any_of(compares.begin(), compares.begin() + i, same_range)) continue;
-    group.clear();
-    for (int j = i; j < compares.size(); ++j)
-      if (same_range(compares[j])) group.push_back(&compares[j]);
-    if (!hold(txn, group, stop)) return false;
+  std::vector<const pb::Compare*> of_ranges;
+  for (const pb::Compare& each : compares) {
+    const pb::Compare* const compare = &each;
+    if (!compare->range_end().empty())
+      of_ranges.push_back(compare);
+    else if (!hold(txn, {&compare, 1}, stop))
+      return false;
   }
-  return true;
+  const auto range_of = [](const pb::Compare* compare) { return std::tie(compare->key(), compare->range_end()); };
+  std::ranges::sort(of_ranges, {}, range_of);
+  return std::ranges::all_of(
+      of_ranges | std::views::chunk_by([&](const auto* a, const auto* b) { return range_of(a) == range_of(b); }),
+      [&](const auto& group) { return hold(txn, group, stop); });
 }
 
 void append_path(mvcc::TxnRead& txn, const pb::TxnRequest& request, limits::StopToken* stop, TxnPath& path) {

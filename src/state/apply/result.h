@@ -44,8 +44,6 @@ struct Result {
   // The revision, if `response` is null because it would contain nothing else. This is so for most puts.
   Revision revision{};
   std::shared_ptr<CompactionBarrier> compaction;  // shared by the store and the waiting request; may be null
-  // The command was executed, but this member must now raise the NOSPACE alarm (PUT-14).
-  bool exceeds_quota = false;
   // The pairs that belong in `response`, but weren't copied into it.
   DeferredPairsList left_out;
 

@@ -114,7 +114,6 @@ void write_records(backend::Backend& backend, const RecordChanges& records) {
 State::State(membership::RaftCluster members, const Options& options, const Environment& environment)
     : options(options),
       environment(environment),
-      quota(options.quota_backend_bytes),
       metrics(std::make_unique<ApplyMetrics>(environment.metrics)),
       leases(options.lease, environment.metrics),
       alarms(environment.metrics),

@@ -16,7 +16,6 @@
 
 #include "api/auditor.h"
 #include "api/command.h"
-#include "api/quota.h"
 #include "apply/alarm_store.h"
 #include "apply/guarded_lessor.h"
 #include "apply/peer_releases.h"
@@ -65,8 +64,8 @@ class StateObserver {
   virtual ~StateObserver() = default;
   // A write transaction ended. `changes` are the events for watchers, valid only during the call.
   virtual void on_changes(Revision revision, std::span<const mvcc::Change> changes) {}
-  // StateMachine::install() replaced the store with that of a received snapshot. The new store is shared with its
-  // readers.
+  // StateMachine::install() replaced the store with that of a received snapshot, or the store skipped revisions. It is
+  // shared with its readers.
   virtual void on_store_installed(const std::shared_ptr<mvcc::Store>& store) {}
   virtual void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) {}
   // The cluster's version was lowered. The observer should take a snapshot, so that the older version doesn't have to
@@ -78,7 +77,6 @@ struct State {
   struct Options {
     MemberId self;
     membership::Version server_version = membership::own_version();
-    int64_t quota_backend_bytes = 0;  // --quota-backend-bytes
     env::Duration warning_apply_duration = std::chrono::milliseconds(100);
     int max_learners = 1;
     lease::LessorOptions lease;
@@ -115,6 +113,9 @@ struct State {
   // (VD-43).
   const auth::Permissions& permissions() const;
 
+  // True from a restore until the new cluster has chosen its first revision.
+  bool is_restored() const { return backend->view().get(backend::Bucket::meta, backend::kRestoredKey).has_value(); }
+
   // Ends a write transaction, and passes its changes to the observer.
   void end(mvcc::WriteTxn& txn);
   // Write changed records to the backend.
@@ -127,7 +128,6 @@ struct State {
 
   const Options options;
   const Environment environment;
-  const api::Quota quota;  // any thread
   const std::unique_ptr<ApplyMetrics> metrics;
   StateObserver* observer = nullptr;  // may be null
 

@@ -87,6 +87,12 @@ absl::Status StateMachine::load(backend::Backend& backend) {
   RETURN_IF_ERROR([&] {
     backend::ReadView view = backend.view();
     state_.consistent = backend::read_consistent_index(view);
+    membership::Lineage lineage = membership::Lineage::of_state(
+        view.get(Bucket::meta, backend::kLineageKey).value_or(""), {consistent_term(), consistent_index()});
+    {
+      const MutexLock lock(mutex_);
+      lineage_ = std::move(lineage);
+    }
     return load_leases(view);
   }());
   auto store = mvcc::Store::open(backend, state_.leases, state_.options.store,
@@ -172,12 +178,13 @@ absl::Status StateMachine::load_auth(backend::Backend& backend) {
   return absl::OkStatus();
 }
 
-// The commit hook. It stores the index, term and confState in the same batch as the changes (TRP-54).
+// The commit hook. It stores the index, term, lineage and confState in the same batch as the changes (TRP-54).
 void StateMachine::save_progress(backend::Backend& backend) {
   backend::ConsistentIndex progress = state_.consistent;
   // Simulates a bug of etcd 3.5.0 to 3.5.2: an entry's index could be committed before its changes.
   if (mutant("apply.index_before_its_entry")) ++progress.index;
   backend::put_consistent_index(backend, progress);
+  if (const std::string rows = lineage().encode(); !rows.empty()) backend.put(Bucket::meta, backend::kLineageKey, rows);
   state_.write(std::exchange(state_.new_auth_records, {}));
   state_.releases.save(backend);
   if (!std::exchange(state_.conf_state_changed, false)) return;
@@ -186,10 +193,17 @@ void StateMachine::save_progress(backend::Backend& backend) {
 
 // --- entries ---
 
-bool StateMachine::begin_entry(Index index, Term term) {
+bool StateMachine::begin_entry(Index index, Term term, std::string_view payload) {
   if (index.value <= state_.consistent.index && !mutant("apply.twice_after_restart")) return false;
   state_.consistent = {.index = index.value, .term = term.value};
+  const MutexLock lock(mutex_);
+  lineage_.add({term, index}, payload);
   return true;
+}
+
+membership::Lineage StateMachine::lineage() const {
+  const MutexLock lock(mutex_);
+  return lineage_;
 }
 
 void StateMachine::expect(const raft::Entry* entries, size_t count) {
@@ -233,7 +247,7 @@ std::unique_ptr<Result> StateMachine::apply(const api::ParsedRequest& request, c
   report(request, state_.environment.owner.now() - began, result);
   if (!options.should_apply) return nullptr;
   if (api::Auditor* auditor = state_.environment.auditor) audit(*auditor, request, options.has_waiter, result.status);
-  if (!options.has_waiter && !result.exceeds_quota) return nullptr;
+  if (!options.has_waiter) return nullptr;
   return std::make_unique<Result>(std::move(result));
 }
 

@@ -3,7 +3,7 @@
 // Environment::owner), unless their comment allows other threads. They never block.
 //
 // Per entry, in log order:
-//   const bool should_apply = machine.begin_entry(index, term);
+//   const bool should_apply = machine.begin_entry(index, term, payload);
 //   entry with a payload:  if (auto* request = machine.parse(entry)) auto result = machine.apply(*request, {...});
 //   conf change:           auto outcome = machine.apply_conf_change(change, should_apply);
 //   backend.entry_boundary();
@@ -22,6 +22,8 @@
 #include "absl/status/statusor.h"
 #include "apply/commands.h"
 #include "apply/state.h"
+#include "base/mutex.h"
+#include "membership/lineage.h"
 #include "raft/raftpb.h"
 
 namespace holdfast::apply {
@@ -58,7 +60,7 @@ class StateMachine {
   void expect(const raft::Entry* entries, size_t count);
   // Must be called for each entry before it is applied. Returns true if the backend doesn't contain the entry yet
   // (etcd: "should apply v3").
-  bool begin_entry(Index index, Term term);
+  bool begin_entry(Index index, Term term, std::string_view payload = {});
   Index consistent_index() const { return Index(state_.consistent.index); }
   Term consistent_term() const { return Term(state_.consistent.term); }
 
@@ -73,12 +75,12 @@ class StateMachine {
     bool has_waiter = false;
   };
   // Applies a command and returns the result for the proposer. Returns null if the entry was applied before, or if
-  // nobody waits. But Result::exceeds_quota is always returned, because every member must react to it. Besides the
-  // command's own errors, the status may be corrupt or no_space (MNT-03), or an error of auth::Permissions.
+  // nobody waits. Besides the command's own errors, the status may be corrupt or no_space (MNT-03), or an error of auth::Permissions.
   std::unique_ptr<Result> apply(const api::ParsedRequest& request, const ApplyOptions& options);
 
   ConfChangeOutcome apply_conf_change(const raft::ConfChange& change, bool should_apply);
 
+  bool is_restored() const { return state_.is_restored(); }
   bool no_space_alarm() const { return state_.alarms.has_nospace(); }
 
   // --- parts ---
@@ -89,9 +91,9 @@ class StateMachine {
   GuardedLessor& leases() { return state_.leases; }           // thread-safe as its header says
   const AlarmStore& alarms() const { return state_.alarms; }  // thread-safe as its header says
   PeerReleases& releases() { return state_.releases; }        // thread-safe as its header says
-  const api::Quota& quota() const { return state_.quota; }    // any thread
   // An immutable copy, which is replaced after each change. Any thread.
   std::shared_ptr<const membership::RaftCluster> cluster() const { return state_.published_cluster(); }
+  membership::Lineage lineage() const;  // up to the entry that was begun last. Any thread.
 
  private:
   StateMachine(membership::RaftCluster members, const Options& options, const Environment& environment);
@@ -108,6 +110,8 @@ class StateMachine {
   void report(const api::ParsedRequest& request, env::Duration took, const Result& result);
 
   State state_;
+  mutable Mutex mutex_;
+  membership::Lineage lineage_ ABSL_GUARDED_BY(mutex_);
   api::ParsedRequest request_;
   struct ReplacedStore {
     std::shared_ptr<mvcc::Store> store;  // shared with its readers

@@ -1,10 +1,12 @@
 #include "auth/auth_store.h"
 
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include "auth/etcd_order.h"
 #include "base/errors.h"
+#include "base/mutex.h"
 #include "base/wire.h"
 
 namespace holdfast::auth {
@@ -140,16 +142,6 @@ const KeyRange* KeyRanges::find(std::string_view key) const {
   return range.end.empty() || key < range.end ? &range : nullptr;
 }
 
-bool KeyRanges::contains(std::string_view key) const { return find(key) != nullptr; }
-
-bool KeyRanges::contains(std::string_view key, std::string_view end) const {
-  const KeyRange* range = find(key);
-  if (range == nullptr) return false;
-  if (range->end.empty()) return true;
-  const bool open = end == std::string_view("\0", 1);
-  return !open && end <= range->end;
-}
-
 namespace {
 
 KeyRange range_of(const Permission& permission) {
@@ -184,8 +176,6 @@ size_t RolePermissions::memory_bytes() const {
 UserPermissions::UserPermissions(User user, std::vector<std::shared_ptr<const RolePermissions>> roles)
     : user_(std::move(user)), roles_(std::move(roles)), has_root_role_(has_role(kRoot)) {}
 
-UserPermissions::~UserPermissions() = default;
-
 size_t UserPermissions::memory_bytes() const {
   size_t bytes = sizeof *this + user_.name.size() + user_.password.size();
   // The store also keeps the user's name for each role.
@@ -197,40 +187,42 @@ bool UserPermissions::has_role(std::string_view role) const {
   return std::binary_search(user_.roles.begin(), user_.roles.end(), role);
 }
 
-const KeyRanges& UserPermissions::ranges(Access access) const {
-  if (roles_.size() == 1) return roles_.front()->ranges(access);
-  std::call_once(merged_, [this] { merge(); });
-  return access == Access::read ? readable_ : writable_;
-}
-
-bool UserPermissions::permits(Access access, std::string_view key, std::string_view end) const {
-  if (end.empty()) return ranges(access).contains(key);
-  if (!ranges(access).contains(key, end)) return false;
-  return key < end || end == std::string_view("\0", 1) || tree(access).finds(key, end);
-}
-
-const IntervalTree& UserPermissions::tree(Access access) const {
-  std::call_once(trees_built_, [this] {
-    for (const int32_t type : {kRead, kWrite}) {
-      std::vector<KeyRange> all;
-      for (const auto& role : roles_)
-        for (const KeyRange& range : ranges_of(role->role(), type)) all.push_back(range);
-      trees_.emplace_back(all);
-    }
-  });
-  return trees_[access == Access::read ? 0 : 1];
-}
-
-void UserPermissions::merge() const {
-  for (const Access access : {Access::read, Access::write}) {
-    std::vector<KeyRange> all;
-    for (const auto& role : roles_) {
-      const std::vector<KeyRange>& ranges = role->ranges(access).ranges();
-      all.insert(all.end(), ranges.begin(), ranges.end());
-    }
-    (access == Access::read ? readable_ : writable_) = KeyRanges(std::move(all));
+std::optional<std::string_view> UserPermissions::permitted_until(Access access, std::string_view key,
+                                                                 std::string_view enough) const {
+  std::optional<std::string_view> end;
+  for (size_t i = 0, unhelpful = 0; unhelpful < roles_.size(); i = (i + 1) % roles_.size()) {
+    const KeyRange* range = roles_[i]->ranges(access).find(end.value_or(key));
+    unhelpful = range == nullptr ? unhelpful + 1 : 1;  // a role's own ranges don't touch
+    if (range == nullptr) continue;
+    end = range->end;
+    if (range->end.empty() || (!enough.empty() && range->end >= enough)) break;
   }
+  return end;
 }
+
+std::vector<KeyRange> UserPermissions::all_ranges(Access access) const {
+  std::vector<KeyRange> all;
+  for (const auto& role : roles_) all.append_range(ranges_of(role->role(), access == Access::read ? kRead : kWrite));
+  return all;
+}
+
+// Checks ranges that end at or below their key, as etcd does. They are rare, so it keeps only the last user's trees.
+class ReversedRanges {
+ public:
+  bool finds(const std::shared_ptr<const UserPermissions>& user, Access access, std::string_view key,
+             std::string_view end) {
+    const MutexLock lock(mutex_);
+    if (std::exchange(user_, user) != user) trees_.clear();
+    auto tree = trees_.find(access);
+    if (tree == trees_.end()) tree = trees_.emplace(access, user->all_ranges(access)).first;
+    return tree->second.finds(key, end);
+  }
+
+ private:
+  Mutex mutex_;
+  std::shared_ptr<const UserPermissions> user_ ABSL_GUARDED_BY(mutex_);
+  std::map<Access, IntervalTree> trees_ ABSL_GUARDED_BY(mutex_);
+};
 
 bool is_valid_range(std::string_view key, std::string_view range_end) {
   return !key.empty() && (range_end.empty() || key < range_end || range_end == std::string_view("\0", 1));
@@ -277,7 +269,12 @@ absl::Status AuthState::may(Access access, const Caller& caller, std::string_vie
   const auto& user = users.find(caller.username);
   if (user == nullptr) return error(EtcdError::permission_denied);
   if (user->has_root_role()) return absl::OkStatus();
-  return user->permits(access, key, end) ? absl::OkStatus() : error(EtcdError::permission_denied);
+  const bool is_open = end == std::string_view("\0", 1), is_reversed = !end.empty() && !is_open && end <= key;
+  const std::string_view enough = is_open ? std::string_view() : std::max(key, end);
+  const std::optional<std::string_view> until = user->permitted_until(access, key, enough);
+  const bool is_permitted = until && (until->empty() || (!is_open && *until >= enough)) &&
+                            (!is_reversed || reversed->finds(user, access, key, end));
+  return is_permitted ? absl::OkStatus() : error(EtcdError::permission_denied);
 }
 
 absl::Status AuthStore::require_user(const Caller& caller) const {
@@ -312,8 +309,8 @@ absl::Status AuthStore::may_delete(const Caller& caller, std::string_view key, s
 std::string AuthStore::permitted_until(Access access, const Caller& caller, std::string_view key) const {
   const auto stored = state();
   const auto& user = stored->users.find(caller.username);
-  const KeyRange* range = user != nullptr ? user->ranges(access).find(key) : nullptr;
-  return range != nullptr ? std::string(range->end) : Permissions::permitted_until(access, caller, key);
+  const auto until = user != nullptr ? user->permitted_until(access, key, {}) : std::nullopt;
+  return until ? std::string(*until) : Permissions::permitted_until(access, caller, key);
 }
 
 size_t AuthStore::memory_bytes() const {
@@ -323,7 +320,10 @@ size_t AuthStore::memory_bytes() const {
 
 // --- changes ---
 
-AuthStore::AuthStore() { publish(); }
+AuthStore::AuthStore() {
+  state_.reversed = std::make_shared<ReversedRanges>();
+  publish();
+}
 
 void AuthStore::publish() {
   std::shared_ptr<const AuthState> before = state();
@@ -360,7 +360,7 @@ void AuthStore::set_role(Role role, RecordChanges& changes) {
 }
 
 absl::StatusOr<RecordChanges> AuthStore::load(const AuthRecords& records) {
-  state_ = {};
+  state_ = {.reversed = state_.reversed};
   holders_.clear();
   if (records.revision) {
     if (records.revision->size() != 8) return corrupted(kRevisionKey);
@@ -393,6 +393,20 @@ absl::StatusOr<RecordChanges> AuthStore::enable() {
   return RecordChanges{enabled_record(true)};
 }
 
+uint64_t revision_in_next_epoch(uint64_t revision, int64_t first) {
+  constexpr int64_t kRevisionsPerEpoch = 2'000'000;  // two seconds of that clock
+  constexpr int64_t kClockEpochMax = 500'000'000;    // a token's revision is a double
+  const uint64_t epoch =
+      std::max<uint64_t>(epoch_of(revision) + 1, std::clamp<int64_t>(first / kRevisionsPerEpoch, 0, kClockEpochMax));
+  return (epoch << kChangeBits) + changes_of(revision);
+}
+
+RecordChanges AuthStore::expire_tokens(int64_t first) {
+  state_.revision = revision_in_next_epoch(state_.revision, first);
+  publish();
+  return {revision_record(state_.revision)};
+}
+
 RecordChanges AuthStore::disable() {
   if (!state_.enabled) return {};
   state_.enabled = false;
@@ -415,7 +429,8 @@ absl::StatusOr<RecordChanges> AuthStore::add_user(std::string_view name, std::op
 }
 
 absl::StatusOr<RecordChanges> AuthStore::change_password(std::string_view name,
-                                                         std::optional<std::string> password_hash) {
+                                                         std::optional<std::string> password_hash,
+                                                         absl::FunctionRef<void()> log_out) {
   const auto& found = state_.users.find(name);
   if (found == nullptr) return error(EtcdError::user_not_found);
   User user = found->user();
@@ -423,6 +438,7 @@ absl::StatusOr<RecordChanges> AuthStore::change_password(std::string_view name,
   user.password = user.no_password ? std::string() : *std::move(password_hash);
   RecordChanges changes;
   set_user(std::move(user), changes);
+  log_out();
   return commit(std::move(changes));
 }
 

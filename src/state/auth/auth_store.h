@@ -16,7 +16,6 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -25,6 +24,7 @@
 
 #include "absl/container/btree_set.h"
 #include "absl/container/flat_hash_map.h"
+#include "absl/functional/function_ref.h"
 #include "absl/hash/hash.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -81,6 +81,14 @@ enum class RecordBucket : uint8_t { auth, users, roles };
 // Keys of the bucket `auth`. authEnabled is one byte, 0 or 1; authRevision is 8 bytes, big-endian.
 inline constexpr std::string_view kEnabledKey = "authEnabled";
 inline constexpr std::string_view kRevisionKey = "authRevision";
+
+// The lower bits of the auth revision count the changes of users and roles. A restore raises the others, the epoch,
+// which ends all JSON Web Tokens.
+inline constexpr int kChangeBits = 24;
+inline uint64_t epoch_of(uint64_t revision) { return revision >> kChangeBits; }
+inline uint64_t changes_of(uint64_t revision) { return revision % (uint64_t{1} << kChangeBits); }
+// `first` is the restored cluster's first revision of keys. It comes from a clock, so two restores of one file differ.
+uint64_t revision_in_next_epoch(uint64_t revision, int64_t first);
 
 struct AuthRecordChange {
   RecordBucket bucket = RecordBucket::auth;
@@ -182,11 +190,6 @@ class KeyRanges {
   // Merges ranges that overlap or touch.
   explicit KeyRanges(std::vector<KeyRange> ranges);
 
-  bool contains(std::string_view key) const;
-  // Returns true if all keys of [key, end) are in the set. `end` is as in a request: "\0" means no end. If `end` is at
-  // or below `key`, only `key` is checked.
-  bool contains(std::string_view key, std::string_view end) const;
-
   // Returns the range that contains `key`, or null.
   const KeyRange* find(std::string_view key) const;
   const std::vector<KeyRange>& ranges() const { return ranges_; }
@@ -217,40 +220,31 @@ class RolePermissions {
   KeyRanges writable_;
 };
 
-class IntervalTree;
-
 class UserPermissions {
  public:
   // `roles` are those of the user's roles that exist. They are shared with the map of roles and other users.
   UserPermissions(User user, std::vector<std::shared_ptr<const RolePermissions>> roles);
-  ~UserPermissions();
   UserPermissions(const UserPermissions&) = delete;
   UserPermissions& operator=(const UserPermissions&) = delete;
 
   const std::string& name() const { return user_.name; }
   const User& user() const { return user_; }
-  size_t memory_bytes() const;  // without the ranges
+  size_t memory_bytes() const;  // without the roles
   bool has_root_role() const { return has_root_role_; }
   bool has_role(std::string_view role) const;
-  // The union of the roles' ranges. It is computed at the first call, because most users send no request between two
-  // changes of their roles.
-  const KeyRanges& ranges(Access access) const;
-  // Returns true if the roles permit a request for this range.
-  bool permits(Access access, std::string_view key, std::string_view end) const;
+  // Returns the end of the permitted keys from `key` on, which is empty if there is none, or nothing if `key` isn't
+  // permitted. It may stop at any point from `enough` on, unless that is empty.
+  std::optional<std::string_view> permitted_until(Access access, std::string_view key, std::string_view enough) const;
+  // Returns the ranges of all roles' permissions, unmerged and in etcd's order.
+  std::vector<KeyRange> all_ranges(Access access) const;
 
  private:
-  void merge() const;
-  const IntervalTree& tree(Access access) const;
-
   const User user_;
   const std::vector<std::shared_ptr<const RolePermissions>> roles_;
   const bool has_root_role_;
-  mutable std::once_flag merged_;
-  mutable KeyRanges readable_;  // point into roles_
-  mutable KeyRanges writable_;
-  mutable std::once_flag trees_built_;
-  mutable std::vector<IntervalTree> trees_;  // by Access; only after a request whose range ends at or below its key
 };
+
+class ReversedRanges;
 
 // All users and roles at one auth revision. Immutable once it is published.
 struct AuthState {
@@ -258,6 +252,7 @@ struct AuthState {
   uint64_t revision = 0;
   SharedMap<UserPermissions> users;
   SharedMap<RolePermissions> roles;
+  std::shared_ptr<ReversedRanges> reversed;  // shared by all states of a store
 
   // The permission checks of etcd, with its errors (AUT-18).
   absl::Status require_user(const Caller& caller) const;
@@ -276,14 +271,17 @@ class AuthStore : public Permissions {
   absl::StatusOr<RecordChanges> load(const AuthRecords& records);
 
   // Each function returns the records to store, or etcd's error. An empty list means that nothing changed.
-  absl::StatusOr<RecordChanges> enable();  // AUT-01
-  RecordChanges disable();                 // AUT-02
+  absl::StatusOr<RecordChanges> enable();      // AUT-01
+  RecordChanges disable();                     // AUT-02
+  RecordChanges expire_tokens(int64_t first);  // see revision_in_next_epoch()
   // `password_hash` is a bcrypt hash. Pass std::nullopt if the request's hash isn't valid base64; the function then
   // returns no_password_user, but only after its other checks, as etcd does. Ignored for a user without password.
   absl::StatusOr<RecordChanges> add_user(std::string_view name, std::optional<std::string> password_hash,
                                          bool no_password);  // AUT-10
-  absl::StatusOr<RecordChanges> change_password(std::string_view name,
-                                                std::optional<std::string> password_hash);  // AUT-12
+  // Calls `log_out` before others see the change, or a watcher that it ends could return with its old token.
+  absl::StatusOr<RecordChanges> change_password(
+      std::string_view name, std::optional<std::string> password_hash,
+      absl::FunctionRef<void()> log_out = [] {});                                           // AUT-12
   absl::StatusOr<RecordChanges> delete_user(std::string_view name);                         // AUT-11
   absl::StatusOr<RecordChanges> grant_role(std::string_view user, std::string_view role);   // AUT-13
   absl::StatusOr<RecordChanges> revoke_role(std::string_view user, std::string_view role);  // AUT-13

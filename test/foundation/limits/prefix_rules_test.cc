@@ -45,24 +45,20 @@ TEST(PrefixRules, AWrongRuleIsRefusedWithItsLine) {
 
 TEST(PrefixRules, TheKubernetesPresetProtectsLeases) {
   const std::string text = "/registry/ limit=1GB\n/registry/leases/ limit=1MB\n";
-  const auto without = PrefixRules::parse(text), with = PrefixRules::parse("preset kubernetes\n" + text);
-  for (const size_t i : {0, 1}) {
-    EXPECT_TRUE(without->endangers_leader_election(without->all()[i]));
-    EXPECT_FALSE(with->endangers_leader_election(with->all()[i]));
-  }
+  const auto with = PrefixRules::parse("preset kubernetes\n" + text);
+  EXPECT_EQ(with->match("/registry/leases/kube-system/a").size(), 1u);
   EXPECT_EQ(with->match("/registry/leases/tenant/a").size(), 1u);  // the operator's rule replaces both of the preset
   EXPECT_EQ(PrefixRules::parse("preset kubernetes")->match("/registry/leases/tenant/a").size(), 2u);
   EXPECT_EQ(with->find("/registry/leases/")->limit_bytes, 1'000'000);
 }
 
-TEST(PrefixRules, RecognizesTerminatingObjects) {
-  using namespace std::string_literals;
-  const std::string terminating = "k8s\0\n\0\x12\x06\n\x04\x4a\x02\x08\x01"s;
-  EXPECT_EQ(classify_put(400, 2000, terminating), WriteKind::deletion);
-  EXPECT_EQ(classify_put(400, 9000, terminating), WriteKind::growth);
-  EXPECT_EQ(classify_put(400, 400, R"({"deletionTimestamp":null})"), WriteKind::update);
-  EXPECT_EQ(classify_put(0, 100, terminating), WriteKind::growth);
-  EXPECT_EQ(classify_put(400, 400, "k8s\0\n\x11"s + "deletionTimestamp"), WriteKind::update);
+TEST(PrefixRules, ThePresetTakesThePrefixOfKubernetes) {
+  const auto rules = PrefixRules::parse("preset kubernetes /shop/\npreset kubernetes /bank\n/ limit=1MB");
+  for (const char* prefix : {"/shop/leases/kube-system/", "/bank/masterleases/"})
+    EXPECT_TRUE(rules->find(prefix)->is_reserved);
+  EXPECT_EQ(rules->find("/registry/leases/"), nullptr);
+  for (const char* line : {"preset kubernetes /*/", "preset kubernetes shop", "preset kubernetes /a /b"})
+    EXPECT_FALSE(PrefixRules::parse(line).ok()) << line;
 }
 
 TEST(PrefixRules, TheDigestFollowsTheMeaning) {

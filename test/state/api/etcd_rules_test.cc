@@ -40,10 +40,11 @@ int count_fields(const google::protobuf::Descriptor& message, std::set<const voi
   return count;
 }
 
-// etcd 3.5.0 knows all of them but DowngradeVersionTest. Give a new one a Rule before you change the number.
+// etcd 3.5.0 knows all of them but DowngradeVersionTest, and first_revision, which only the members of a restored
+// cluster apply. Give a new one a Rule before you change the number.
 TEST(EtcdRules, NoReplicatedFieldIsNew) {
   std::set<const void*> seen;
-  EXPECT_EQ(count_fields(*etcdserverpb::InternalRaftRequest::descriptor(), seen), 120);
+  EXPECT_EQ(count_fields(*etcdserverpb::InternalRaftRequest::descriptor(), seen), 121);
 }
 
 }  // namespace

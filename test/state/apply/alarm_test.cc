@@ -1,4 +1,5 @@
 // Tests alarms and the quota: which requests they reject, and what remains after a restart.
+#include "api/quota.h"
 #include "test/state/apply/apply_world.h"
 
 namespace holdfast::apply {
@@ -82,46 +83,6 @@ TEST_F(Alarms, CorruptRejectsAllDataAccess) {
   expect("range { key: 'a' }", "header { revision: 1 }");
 }
 
-class QuotaOf : public ApplyTest {
- protected:
-  void SetUp() override {
-    options.quota_backend_bytes = 20'000;
-    ApplyTest::SetUp();
-  }
-  void fill() {
-    const std::string value(1000, 'v');
-    for (int i = 0; backend->size() + 400 < 20'000; ++i) {
-      ASSERT_LT(i, 100);
-      say("put { key: 'k" + std::to_string(i) + "' value: '" + value + "' }", false);
-      commit();
-    }
-  }
-};
-
-// PUT-13, PUT-14, TRP-02
-TEST_F(QuotaOf, WriteOverQuotaSucceedsAndAsksForTheAlarm) {
-  fill();
-  const int64_t before = revision();
-  const auto exceeds_quota = [&](const std::string& request, bool has_waiter = true) {
-    const auto result = submit(parse(request), has_waiter);
-    return result != nullptr && result->status.ok() && result->exceeds_quota;
-  };
-  EXPECT_TRUE(exceeds_quota("put { key: 'big' value: '" + std::string(5000, 'v') + "' }"));
-  EXPECT_EQ(revision(), before + 1);
-  EXPECT_NE(get("big"), "(none)");
-  // All members act upon it, waiter or not.
-  EXPECT_TRUE(
-      exceeds_quota("txn { success { request_put { key: 'c' value: '" + std::string(5000, 'v') + "' } } }", false));
-  EXPECT_NE(get("c"), "(none)");
-  commit();
-  EXPECT_TRUE(exceeds_quota("lease_grant { ID: 7 TTL: 60 }"));
-  EXPECT_TRUE(machine->leases().contains(LeaseId(7)));
-  // Its own error goes before.
-  expect("put { key: 'd' lease: 99 }", "etcdserver: requested lease not found");
-  // A request that costs nothing always fits the quota.
-  EXPECT_NE(say("txn { success { request_delete_range { key: 'big' } } }").find("deleted: 1"), std::string::npos);
-}
-
 // PUT-15, TXN-16; VD-26: nested transactions count
 TEST(QuotaCost, OfCommands) {
   const auto cost_of = [](const std::string& text) {
@@ -136,10 +97,9 @@ TEST(QuotaCost, OfCommands) {
             2 * 257);
   EXPECT_EQ(api::Quota(0).limit_bytes(), 2ll << 30);
   EXPECT_LT(api::Quota(-1).limit_bytes(), 0);
-  EXPECT_TRUE(api::Quota(1000).has_capacity(743, 256));
-  EXPECT_FALSE(api::Quota(1000).has_capacity(744, 256));
-  EXPECT_TRUE(api::Quota(1000).has_capacity(5000, 0));
-  EXPECT_TRUE(api::Quota(-1).has_capacity(int64_t{1} << 60, 1));
+  EXPECT_FALSE(api::Quota(1000).is_reached_by(999));
+  EXPECT_TRUE(api::Quota(1000).is_reached_by(1000));
+  EXPECT_FALSE(api::Quota(-1).is_reached_by(int64_t{1} << 60));
 }
 
 }  // namespace

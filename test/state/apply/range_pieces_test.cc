@@ -177,7 +177,7 @@ TEST_F(UnreadResponseWithLittleMemory, ReturnsWhatItHasSavedInVain) {
   std::unique_ptr<Pieces> small = select_one_key();
   delete_and_compact();
   EXPECT_GT(memory.held(), 0);
-  store->expedite_compactions(mvcc::CompactionUrgency::critical);
+  store->expedite_compactions(mvcc::CompactionUrgency::urgent);
   wait(std::chrono::seconds(5));
   EXPECT_TRUE(compacted);
   EXPECT_TRUE(read_whole(*std::exchange(small, {})).ok());
@@ -263,10 +263,10 @@ TEST_F(UnreadResponse, DelaysACompactionOnlyForALimitedTime) {
 
 TEST_F(UnreadResponse, IsGivenUpWhenSpaceRunsOut) {
   delete_and_compact();
-  store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
+  store->expedite_compactions(mvcc::CompactionUrgency::physical);
   wait(std::chrono::seconds(5));
   EXPECT_FALSE(compacted);
-  store->expedite_compactions(mvcc::CompactionUrgency::critical);
+  store->expedite_compactions(mvcc::CompactionUrgency::urgent);
   wait(std::chrono::seconds(1));
   EXPECT_TRUE(compacted);
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));

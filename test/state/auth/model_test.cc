@@ -199,5 +199,14 @@ TEST(AuthModel, RandomChangesAndRequests) {
   }
 }
 
+TEST(AuthRevision, ARestoreBeginsAnEpochAndKeepsTheCountOfChanges) {
+  constexpr int64_t kFirst = 32'000'000'000'000, kTwoSeconds = 2'000'000;
+  const uint64_t restored = revision_in_next_epoch(7, kFirst);
+  EXPECT_EQ(changes_of(restored), 7U);
+  EXPECT_GT(epoch_of(revision_in_next_epoch(7, kFirst + kTwoSeconds)), epoch_of(restored)) << "the same file again";
+  EXPECT_EQ(epoch_of(revision_in_next_epoch(restored, 1)), epoch_of(restored) + 1);
+  EXPECT_LT(revision_in_next_epoch(7, INT64_MAX), uint64_t{1} << 53);
+}
+
 }  // namespace
 }  // namespace holdfast::auth

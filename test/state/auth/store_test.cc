@@ -146,6 +146,28 @@ TEST_F(StoreTest, ARangeMustLieInTheUnionOfPermissions) {  // AUT-17
   EXPECT_TRUE(may_range("root", "a", kOpen));
 }
 
+TEST_F(StoreTest, RolesCanTakeTurnsInCoveringARange) {  // AUT-17
+  enable();
+  add("u", {{kRead, "a", "b"}, {kRead, "c", "d"}, {kRead, "e", "f"}});
+  add("other", {{kRead, "b", "c"}, {kRead, "d", "e"}, {kRead, "g", "h"}});
+  ASSERT_TRUE(store.grant_role("u", "other").ok());
+  EXPECT_TRUE(may_range("u", "a", "f"));
+  EXPECT_TRUE(may_range("u", "g", ""));
+  EXPECT_FALSE(may_range("u", "a", "h"));
+  EXPECT_FALSE(may_range("u", "f", ""));
+  EXPECT_EQ(store.permitted_until(Access::read, caller("u"), "b"), "f");
+}
+
+TEST_F(StoreTest, TokensEndBeforeANewPasswordIsPublished) {
+  add("u", {});
+  std::string steps;
+  store.on_change([&](const auto&, const auto&) { steps += "published "; });
+  const auto log_out = [&] { steps += "logged out, "; };
+  EXPECT_FALSE(store.change_password("u", std::nullopt, log_out).ok());
+  EXPECT_TRUE(store.change_password("u", "new", log_out).ok());
+  EXPECT_EQ(steps, "logged out, published ");
+}
+
 TEST_F(StoreTest, OldRevisionsAndUnknownUsersAreRejected) {  // AUT-18
   enable();
   add("u", {{kReadWrite, "a", ""}});

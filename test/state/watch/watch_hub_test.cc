@@ -194,7 +194,7 @@ TEST_F(WatchHubTest, CompactionWaitsForAClientThatKeepsReadingUnlessSpaceIsNeede
     erase("a"), put("b", "1"), put("b", "2");
     const Revision at = store->current_revision();
     ASSERT_TRUE(store->compact(at, {}).ok());
-    if (needs_space) store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
+    if (needs_space) store->expedite_compactions(mvcc::CompactionUrgency::urgent);
     pass(std::chrono::milliseconds(500));  // the hub hasn't even seen the events
 
     late.watch({.start = at - 1}, "b");
