@@ -1,5 +1,6 @@
 #include "peer/peer.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/errors.h"
@@ -22,6 +23,7 @@ struct Pipeline::Lane {
   bool busy = false;
   size_t bytes = 0;
   bool is_snapshot = false;
+  env::Instant started_at = {};
 };
 
 Pipeline::Pipeline(const TransportEnvironment& environment, MemberId remote, UrlPicker& picker, PeerStatus& status,
@@ -42,7 +44,14 @@ Pipeline::~Pipeline() {
 }
 
 bool Pipeline::send(raft::Message& message) {
-  if (waiting_.size() >= kWaitingMax) return false;
+  if (waiting_.size() >= kWaitingMax) {
+    // A process that resumes responds to all that it has missed. Raft recovers from losing that, but not a proposal.
+    using enum raft::MessageType;
+    const auto replaceable = std::ranges::find_if(
+        waiting_, [](const raft::Message& each) { return each.type == heartbeat_resp || each.type == app_resp; });
+    if (message.type != prop || replaceable == waiting_.end()) return false;
+    waiting_.erase(replaceable);
+  }
   waiting_.push_back(std::move(message));
   for (auto& lane : lanes_) {
     if (lane->busy) continue;
@@ -67,7 +76,9 @@ void Pipeline::start(const std::shared_ptr<Lane>& lane) {
     });
     return;
   }
-  if (!lane->client || lane->address != *address) {
+  // The peer closes an idle connection, and a process that has stalled may not have noticed that yet.
+  const env::Instant now = environment_.thread.now(), before = std::exchange(lane->started_at, now);
+  if (!lane->client || lane->address != *address || now - before >= environment_.settings.read_timeout) {
     dispose(environment_.thread, std::move(lane->client));
     lane->client = make_raft_client(environment_.thread, environment_.settings, *address);
     lane->address = *address;

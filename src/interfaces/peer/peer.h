@@ -28,7 +28,7 @@ class Pipeline {
            PeerSeries& series);
   ~Pipeline();
 
-  // Queues `message`. Returns false and leaves it unchanged if the queue is full.
+  // Queues `message`. Returns false and leaves it unchanged if the queue is full. A proposal displaces a response.
   bool send(raft::Message& message);
 
  private:

@@ -68,7 +68,8 @@ void MsgAppEncoder::append(const raft::Message& message, std::string& out) {
     out.push_back(kLinkHeartbeat);
     return;
   }
-  if (index_ == message.index && term_ == message.log_term && message.log_term == message.term) {
+  if (index_ == message.index && term_ == message.log_term && message.log_term == message.term &&
+      message.context.empty()) {
     out.push_back(kAppEntries);
     wire::append_be64(out, message.entries.size());
     for (const raft::Entry& entry : message.entries) {

@@ -163,7 +163,7 @@ void StreamWriter::attach(http::HttpExchangeRef exchange) {
                         {{"stream-writer-type", stream_name(type_)},
                          {"local-member-id", environment_.self.member},
                          {"remote-peer-id", remote_}});
-  heartbeat_ = environment_.thread.post_after(environment_.settings.read_timeout / 3, [this] { beat(); });
+  schedule_beat();
 }
 
 // Releases the exchange, which closes its connection, and drops the queued messages.
@@ -236,8 +236,14 @@ void StreamWriter::pump() {
   flush();
 }
 
-void StreamWriter::beat() {
+void StreamWriter::schedule_beat() {
+  expires_ = environment_.thread.now() + environment_.settings.read_timeout;
   heartbeat_ = environment_.thread.post_after(environment_.settings.read_timeout / 3, [this] { beat(); });
+}
+
+void StreamWriter::beat() {
+  if (!working()) return on_lost();
+  schedule_beat();
   // If output is queued, a heartbeat would only wait behind it, and the output itself shows that this member is alive.
   if (!waiting_.empty()) return;
   encode(link_heartbeat());

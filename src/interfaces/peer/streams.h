@@ -65,8 +65,8 @@ class StreamWriter {
 
   // Responds to `exchange` with 200 and starts a body that doesn't end.
   void attach(http::HttpExchangeRef exchange);
-  // True while a stream is attached.
-  bool working() const { return connection_ != nullptr; }
+  // True while a stream is attached, unless this process has stalled for so long that the reader has given it up.
+  bool working() const { return connection_ != nullptr && environment_.thread.now() < expires_; }
   // Queues `message`. Returns false and leaves it unchanged if the queue is full. Must only be called while working().
   // Call flush() to send the queued messages. On a slow connection, the rest follows as the connection drains.
   bool send(raft::Message& message);
@@ -82,6 +82,7 @@ class StreamWriter {
   size_t& waiting_bytes(const raft::Message& of_kind) {
     return of_kind.type == raft::MessageType::prop ? proposal_bytes_ : waiting_bytes_;
   }
+  void schedule_beat();
   void beat();
 
   const TransportEnvironment& environment_;
@@ -98,6 +99,7 @@ class StreamWriter {
   size_t waiting_bytes_ = 0;  // without proposals
   size_t proposal_bytes_ = 0;
   env::TimerId heartbeat_ = 0;
+  env::Instant expires_;  // without another heartbeat
 };
 
 // Reads raft messages from a stream that this member opens to a peer, and dials again when the stream ends (RAFT-06,

@@ -1,8 +1,8 @@
 #include "rpc/call_gate.h"
 
-#include <algorithm>
 #include <cstdint>
 
+#include "api/failover.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "rpc/leader_monitor.h"
@@ -11,6 +11,7 @@ namespace holdfast::rpc {
 
 namespace {
 constexpr std::string_view kOther = "other";
+constexpr const char* kVersionField = "client-api-version";
 }  // namespace
 
 ClientVersions::ClientVersions(env::Metrics& metrics, std::string type) : metrics_(metrics), type_(std::move(type)) {}
@@ -75,15 +76,15 @@ absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, MayQu
                              ClientVersions& versions) {
   if (on_learner == OnLearner::refused && member_.is_restricted_learner())
     return error(EtcdError::not_supported_for_learner);
-  const std::string_view version = call.metadata("client-api-version").value_or("unknown");
+  const std::string_view version = call.metadata(kVersionField).value_or("unknown");
   if (!is_valid_utf8(version)) return error(EtcdError::invalid_client_api_version);
   versions.count(version);
-  if (requires_leader(call) && !member_.leader()) return error(EtcdError::no_leader);
   // Status, snapshots and diagnosis stay available.
   if (member_.fence() != consensus::Fence::none) {
-    if (call.method().service == "etcdserverpb.KV") return error(EtcdError::no_leader);
-    if (call.method().service == "etcdserverpb.Watch") return fenced_watch_error();
+    if (call.method().service == "etcdserverpb.Watch") return fenced_stream_error();
+    if (call.method().service == "etcdserverpb.KV" || requires_leader(call)) return api::try_elsewhere();
   }
+  if (requires_leader(call) && !member_.leader()) return error(EtcdError::no_leader);
   if (may_queue == MayQueue::no) return absl::OkStatus();
   // The request of a server stream hasn't arrived yet, so it counts as large.
   const size_t bytes = call.method().kind == grpc::MethodKind::server_stream ? SIZE_MAX : call.request_bytes();
@@ -103,6 +104,11 @@ api::CallContext CallGate::anonymous_context(const grpc::Call& call) const {
   context.reply_on = &call.executor();
   context.client = &call;
   context.deadline = call.deadline().value_or(api::kNoDeadline);
+  // Only clientv3 and Holdfast's client name their version. Others may not retry, so they wait as long as with etcd.
+  if (member_.fence() != consensus::Fence::none)
+    context.refuse_at = call.started_at();
+  else if (call.deadline() && call.metadata(kVersionField))
+    context.refuse_at = api::refusal_time(call.started_at(), context.deadline);
   return context;
 }
 
@@ -132,24 +138,23 @@ absl::Status CallGate::check_role_again(const auth::Caller& caller, std::string_
   return error(EtcdError::permission_denied);
 }
 
-std::optional<env::Duration> CallGate::token_delay(const grpc::Call& call) const {
-  constexpr env::Duration kFirst = std::chrono::milliseconds(1);
-  constexpr env::Duration kAgeMax = std::chrono::seconds(5);
-  const env::Duration age = call.executor().now() - call.started_at();
-  if (authenticator_ == nullptr || age > kAgeMax) return std::nullopt;
+bool CallGate::awaits_login(const grpc::Call& call) const {
   const auto token = token_of(call);
-  if (token && authenticator_->is_early(*token)) return std::max(kFirst, age / 2);  // about 20 attempts
-  // The login may have been applied just now.
-  return context(call).ok() ? std::optional(env::Duration::zero()) : std::nullopt;
+  // The login may also have been applied just now.
+  return token && (authenticator_->is_early(*token) || context(call).ok());
 }
 
 // Keeps a stream paused while its token may become valid, and then passes everything on to the method's own session.
 class CallGate::WaitingSession final : public grpc::StreamSession {
  public:
-  WaitingSession(const CallGate& gate, const grpc::StreamHandler& open, grpc::StreamCallRef call, env::Duration delay)
-      : gate_(gate), open_(open), call_(std::move(call)) {
-    call_->pause();
-    open_after(delay);
+  WaitingSession(const CallGate& gate, const grpc::StreamHandler& open, const grpc::StreamCallRef& call) {
+    call->pause();
+    gate.authenticator_->await_logins(gate.anonymous_context(*call), [this, &open, call](const absl::Status& status) {
+      if (call->done()) return;  // this session may have been destroyed
+      if (!status.ok()) return call->finish(status);
+      call->resume();  // in a later task
+      session_ = open(call);
+    });
   }
 
   void on_message(std::string_view message) override { session_->on_message(message); }
@@ -161,39 +166,28 @@ class CallGate::WaitingSession final : public grpc::StreamSession {
   size_t memory_bytes() const override { return session_ != nullptr ? session_->memory_bytes() : 0; }
 
  private:
-  void open_after(env::Duration delay) {
-    call_->executor().post_after(delay, [this, call = call_] {
-      if (call->done()) return;  // this session may have been destroyed
-      if (!gate_.context(*call).ok())
-        if (const auto more = gate_.token_delay(*call)) return open_after(*more);
-      call->resume();  // in a later task
-      session_ = open_(call);
-    });
-  }
-
-  const CallGate& gate_;
-  const grpc::StreamHandler& open_;
-  const grpc::StreamCallRef call_;
   std::unique_ptr<grpc::StreamSession> session_;
 };
 
 grpc::StreamHandler CallGate::after_login(grpc::StreamHandler open) const {
   return [this, open = std::move(open)](grpc::StreamCallRef call) -> std::unique_ptr<grpc::StreamSession> {
-    const auto delay = context(*call).ok() ? std::nullopt : token_delay(*call);
-    if (!delay) return open(std::move(call));
-    return std::make_unique<WaitingSession>(*this, open, std::move(call), *delay);
+    if (context(*call).ok() || !awaits_login(*call)) return open(std::move(call));
+    return std::make_unique<WaitingSession>(*this, open, call);
   };
 }
 
 void CallGate::refuse_or_retry(const grpc::GrpcServer& server, const Replies& replies, grpc::UnaryCallRef call,
                                const absl::Status& status) const {
-  const auto delay = token_delay(*call);
-  if (!delay) return replies.respond(*call, status);
-  const auto* method = server.find(call->method().path);
-  net::IoThread& thread = call->executor();
-  thread.post_after(*delay, [method, call = std::move(call)]() mutable {
-    if (!call->done()) method->unary(std::move(call));
-  });
+  if (!awaits_login(*call)) return replies.respond(*call, status);
+  const api::CallContext anonymous = anonymous_context(*call);
+  authenticator_->await_logins(anonymous,
+                               [this, &server, &replies, call = std::move(call)](absl::Status known) mutable {
+                                 if (call->done()) return;
+                                 if (known.ok()) known = context(*call).status();
+                                 if (!known.ok()) return replies.respond(*call, known);
+                                 const auto* method = server.find(call->method().path);
+                                 method->unary(std::move(call));
+                               });
 }
 
 }  // namespace holdfast::rpc

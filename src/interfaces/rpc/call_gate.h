@@ -80,8 +80,8 @@ class CallGate {
            CommonName common_name);
 
   // Returns an error if the call must be rejected: on a learner that doesn't serve it, with an invalid client version,
-  // without a leader if the client requires one, or while its host has too many cancelled requests that are still
-  // queued. Also counts the client's version.
+  // for keys on a fenced member, without a leader if the client requires one, or while its host has too many cancelled
+  // requests that are still queued. Also counts the client's version.
   absl::Status admit(const grpc::UnaryCall& call, OnLearner on_learner, MayQueue may_queue = MayQueue::yes) {
     return admit(call, on_learner, may_queue, unary_);
   }
@@ -98,14 +98,13 @@ class CallGate {
   // The token may have expired.
   absl::Status check_role_again(const auth::Caller& caller, std::string_view role) const;
 
-  // Rejects a call with `status`, the error of context(). But if the call's token comes from a login that this member
-  // hasn't applied yet, retries the method instead, for about five seconds.
+  // Rejects a call with `status`, the error of context(). But if the call's token may come from a login that this member
+  // hasn't applied yet, first catches up with the cluster, and retries the method if the token is valid then.
   void refuse_or_retry(const grpc::GrpcServer& server, const Replies& replies, grpc::UnaryCallRef call,
                        const absl::Status& status) const;
 
-  // Wraps the stream handler `open`. If the caller's token comes from a login that this member hasn't applied yet, the
-  // wrapper delays `open` until it has, or for about five seconds. The wrapper rejects nothing: `open` must still check
-  // the token.
+  // Wraps the stream handler `open`. If the caller's token may come from a login that this member hasn't applied yet,
+  // the wrapper first catches up with the cluster, or ends the stream if it can't. `open` must still check the token.
   grpc::StreamHandler after_login(grpc::StreamHandler open) const;
 
   // True if the client requires that the cluster has a leader (GEN-09).
@@ -113,9 +112,8 @@ class CallGate {
 
  private:
   class WaitingSession;
-  // Call it after context() has failed. The token may be so new that this member hasn't applied the login yet. Then
-  // this returns how long to wait. Nothing: the token is invalid, or the call is more than five seconds old.
-  std::optional<env::Duration> token_delay(const grpc::Call& call) const;
+  // Call it after context() has failed. Returns true if the token may only be too new for this member.
+  bool awaits_login(const grpc::Call& call) const;
   absl::Status admit(const grpc::Call& call, OnLearner on_learner, MayQueue may_queue, ClientVersions& versions);
 
   const consensus::MemberInfo& member_;

@@ -11,7 +11,7 @@ namespace {
 constexpr int kLooksWithoutLeaderMax = 3;
 }  // namespace
 
-absl::Status fenced_watch_error() {
+absl::Status fenced_stream_error() {
   return absl::UnavailableError("holdfast: this member is fenced; try another member");
 }
 
@@ -45,27 +45,27 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
 
  private:
   void look() {
-    std::map<uint64_t, grpc::StreamCallRef> lost, fenced;
+    std::map<uint64_t, grpc::StreamCallRef> ended;
     consensus::Fence fence = consensus::Fence::none;
     {
       // The lock is held while member_ is used, so that nothing uses it after stop() has returned.
       const MutexLock lock(mutex_);
       if (stopped_) return;
       looks_without_leader_ = member_.leader() ? 0 : looks_without_leader_ + 1;
-      if (looks_without_leader_ >= kLooksWithoutLeaderMax) {
-        lost.swap(calls_);
-        fence = member_.fence();
-        if (fence != consensus::Fence::none) fenced.swap(leaderless_calls_);
+      fence = member_.fence();
+      if (looks_without_leader_ >= kLooksWithoutLeaderMax || fence == consensus::Fence::other_history) {
+        ended.swap(calls_);
+        if (fence != consensus::Fence::none) ended.merge(leaderless_calls_);
       }
     }
-    for (auto& [id, call] : lost) finish(std::move(call), error(EtcdError::no_leader));
     // After events from another history, resuming at the next revision would silently skip the cluster's events.
-    for (auto& [id, call] : fenced)
+    for (auto& [id, call] : ended)
       finish(std::move(call),
-             fence == consensus::Fence::other_history
-                 ? absl::DataLossError(
-                       "holdfast: this member has a different history from its cluster; read the keys again")
-                 : fenced_watch_error());
+             fence == consensus::Fence::none ? error(EtcdError::no_leader)
+             : fence != consensus::Fence::other_history
+                 ? fenced_stream_error()
+                 : absl::DataLossError(
+                       "holdfast: this member has a different history from its cluster; read the keys again"));
     arm();
   }
 
@@ -77,7 +77,7 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
   const consensus::MemberInfo& member_;
   env::Executor& executor_;
   const env::Duration interval_;
-  int looks_without_leader_ = 0;  // used on the executor only
+  int64_t looks_without_leader_ = 0;  // used on the executor only
   Mutex mutex_;
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t last_id_ ABSL_GUARDED_BY(mutex_) = 0;

@@ -13,9 +13,9 @@
 
 namespace holdfast::rpc {
 
-// The error for a watch stream on a fenced member. etcd's client resumes its watches elsewhere after this error, but
+// The error for a stream on a fenced member. etcd's client resumes its watches elsewhere after this error, but
 // would close them after `no_leader`.
-absl::Status fenced_watch_error();
+absl::Status fenced_stream_error();
 
 class LeaderMonitor {
  public:

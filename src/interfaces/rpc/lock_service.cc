@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "api/failover.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "client/candidate.h"
@@ -24,7 +25,7 @@ constexpr int64_t kSessionTtlSeconds = 60;
 // Converts the library's error for the caller. etcd's client maps the errors that it knows to a type for which its
 // server has no code, so they become Unknown.
 absl::Status from_library(const absl::Status& status) {
-  if (absl::IsCancelled(status) || absl::IsDeadlineExceeded(status)) return status;
+  if (absl::IsCancelled(status) || absl::IsDeadlineExceeded(status) || status == api::try_elsewhere()) return status;
   // etcd's client doesn't recognise the texts of these errors, and passes them on unchanged (ERR-71).
   for (const EtcdError raw :
        {EtcdError::permission_not_given, EtcdError::invalid_client_api_version, EtcdError::timeout_wait_applied_index})
@@ -177,7 +178,9 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
     destroy_later();
   }
   void fail(const absl::Status& status) {
-    if (!call_->cancelled()) rpc_.replies.respond(*call_, from_library(status));
+    const bool has_written = status == api::try_elsewhere() && candidate_ && candidate_->revision() != 0;
+    if (!call_->cancelled())
+      rpc_.replies.respond(*call_, from_library(has_written ? error(EtcdError::no_leader) : status));
     destroy_later();
   }
   // The client's methods are on the call stack.

@@ -1,5 +1,6 @@
 #include "rpc/replies.h"
 
+#include "api/failover.h"
 #include "api/go_protobuf.h"
 #include "api/request_text.h"
 #include "api/request_views.h"
@@ -7,7 +8,7 @@
 #include "base/text.h"
 #include "base/wire.h"
 #include "fmt/format.h"
-#include "limits/prefix_rules.h"
+#include "limits/write_room.h"
 #include "rpc.pb.h"
 
 namespace holdfast::rpc {
@@ -110,7 +111,7 @@ absl::Status to_wire(absl::Status status) {
     default:
       // grpc-go's own errors, such as that for a response that is too large, keep their codes too.
       if (is_in_table(status) || message(status).starts_with("grpc: ")) return status;
-      if (limits::is_quota_refusal(status)) return status;
+      if (limits::is_quota_refusal(status) || status == api::try_elsewhere()) return status;
       if (message(status).starts_with("holdfast: ")) return status;
       return make_status(absl::StatusCode::kUnknown, message(status));
   }

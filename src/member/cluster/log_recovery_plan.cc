@@ -46,7 +46,7 @@ LogRecoveryPlan plan_with_unknown_end(const LogSummary& self, std::span<const Lo
     return {.waits_for =
                 "the end of the WAL is unreadable on a quorum of the voters, so acknowledged writes may be lost"};
   // If both a candidate and its voter have lost their ends, nobody may remember their term. It must not be used again.
-  const bool skips_terms = self.end > wal::LogEnd::torn && lost_ends > 1;
+  const bool skips_terms = lost_ends > 1;
   const Term highest = std::ranges::max_element(all, {}, &LogSummary::term)->term;
   return {.targets = {std::ranges::max_element(all, {}, &LogSummary::last)->last},
           .term = skips_terms ? highest + kForgottenTermsMax : highest,
@@ -56,7 +56,7 @@ LogRecoveryPlan plan_with_unknown_end(const LogSummary& self, std::span<const Lo
 }  // namespace
 
 LogRecoveryPlan plan_log_recovery(const LogSummary& self, std::span<const LogSummary> peers) {
-  return self.end == wal::LogEnd::intact ? plan_with_known_end(self, peers) : plan_with_unknown_end(self, peers);
+  return self.end <= wal::LogEnd::torn ? plan_with_known_end(self, peers) : plan_with_unknown_end(self, peers);
 }
 
 }  // namespace holdfast::cluster

@@ -1,4 +1,4 @@
-// plan_log_recovery() decides which log a member with a corrupt or torn WAL may continue with (docs/decisions/0115). It
+// plan_log_recovery() decides which log a member with a corrupt WAL may continue with (docs/decisions/0115). It
 // does no I/O and keeps no state.
 #pragma once
 
@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "membership/lineage.h"
 #include "wal/salvaged_log.h"
 
 namespace holdfast::cluster {
@@ -16,10 +17,11 @@ struct LogSummary {
   MemberId member;
   Term term = {};
   raft::EntryId last = {};
-  wal::LogEnd end = wal::LogEnd::intact;  // unless it is intact, `term` and `last` are lower bounds
+  wal::LogEnd end = wal::LogEnd::intact;  // unless it is intact or torn, `term` and `last` are lower bounds
   raft::EntryId committed = {};
   Index applied = {};
-  std::set<MemberId> voters = {};  // at `applied`; empty if unknown
+  std::set<MemberId> voters = {};    // at `applied`; empty if unknown
+  membership::Lineage lineage = {};  // of the entries that it knows to be committed
 };
 
 struct LogRecoveryPlan {

@@ -96,8 +96,7 @@ struct MemberConfig {
   uint64_t wal_segment_bytes = 64'000'000;
   uint64_t wal_zero_ahead_bytes = 256 * 1024;
   bool unsafe_no_fsync = false;
-  bool keeps_torn_tail = false;  // see wal::WalOptions; set by member::Boot
-  bool time_proposals = false;   // for distributed tracing
+  bool time_proposals = false;  // for distributed tracing
 
   int64_t quota_backend_bytes = 0;  // 0: default, negative: off
   bool quota_like_etcd = false;     // count free pages; never clear the NOSPACE alarm

@@ -112,16 +112,20 @@ std::string to_json(const MemberStatus& s) {
       R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
       R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
       R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{},)"
+      R"("comparesHashes":{},)"
       R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{},"mountPoints":{},)"
-      R"("health":{},"backup":{},"unixMs":{},"fragmented":{}}})",
+      R"("health":{},"backup":{},"backupEnd":{},"backupFrom":{},"unixMs":{},"fragmented":{},)"
+      R"("indexMemory":{},"authMemory":{},"txnCopiedBytes":{},"clientMemory":{},"maxLearners":{}}})",
       kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
       json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
       s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores),
       s.load.requests_per_minute, s.load.p99_us, s.load.sync_us, json_text(s.server_version), s.has_full_disk,
-      s.has_corruption, s.is_stopping, s.is_detached, s.compacts_at_bytes, s.has_other_history, json_ids(s.duplicates),
-      static_cast<uint64_t>(s.incarnation), mount_points_json(s.mount_points), health_json(s.health),
-      json_text(s.backup), s.unix_ms, s.fragmented_percent);
+      s.has_corruption, s.is_stopping, s.is_detached, s.compares_hashes, s.compacts_at_bytes, s.has_other_history,
+      json_ids(s.duplicates), static_cast<uint64_t>(s.incarnation), mount_points_json(s.mount_points),
+      health_json(s.health), json_text(s.backup), s.backup_end.value, s.backup_from.value, s.unix_ms,
+      s.fragmented_percent, s.limits.index_memory, s.limits.auth_memory, s.limits.txn_copied_bytes,
+      s.limits.client_memory, s.max_learners);
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
@@ -148,6 +152,7 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "downgrading") return value.boolean(s.is_downgrading);
     if (name == "leaderPriority") return value.unsigned_number(s.leader_priority);
     if (name == "lacksEntries") return value.boolean(s.lacks_entries);
+    if (name == "comparesHashes") return value.boolean(s.compares_hashes);
     if (name == "slowDisk") return value.boolean(s.has_slow_disk);
     if (name == "fullDisk") return value.boolean(s.has_full_disk);
     if (name == "corruption") return value.boolean(s.has_corruption);
@@ -158,9 +163,16 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "mountPoints") return read_mount_points(value, s.mount_points);
     if (name == "health") return read_health(value, s.health);
     if (name == "backup") return value.string(s.backup);
+    if (name == "backupEnd") return value.unsigned_number(s.backup_end.value);
+    if (name == "backupFrom") return value.unsigned_number(s.backup_from.value);
     if (name == "unixMs") return value.number(s.unix_ms);
+    if (name == "maxLearners") return value.unsigned_number(s.max_learners);
     if (name == "compactsAt") return value.unsigned_number(s.compacts_at_bytes);
     if (name == "fragmented") return value.unsigned_number(s.fragmented_percent);
+    if (name == "indexMemory") return value.unsigned_number(s.limits.index_memory);
+    if (name == "authMemory") return value.unsigned_number(s.limits.auth_memory);
+    if (name == "txnCopiedBytes") return value.unsigned_number(s.limits.txn_copied_bytes);
+    if (name == "clientMemory") return value.unsigned_number(s.limits.client_memory);
     if (name == "detached") return value.boolean(s.is_detached);
     if (name == "serverVersion") return value.string(s.server_version);
     if (name == "restores") return value.string(s.restores);

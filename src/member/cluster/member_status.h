@@ -15,6 +15,7 @@
 #include "cluster/finding.h"
 #include "cluster/incarnations.h"
 #include "env/mount_point.h"
+#include "limits/limit_table.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
 
@@ -86,14 +87,20 @@ struct MemberStatus {
   bool has_full_disk = false;      // or nearly full; see jobs::SpaceMonitor
   bool has_corruption = false;     // in its database, not repaired yet
   bool is_stopping = false;
+  bool compares_hashes = false;  // its hashes are fit for jobs::DivergenceCheck
   // The backend quota at which it agrees to jobs::EmergencyCompactor; 0: never.
   uint64_t compacts_at_bytes = 0;
-  uint64_t fragmented_percent = 0;  // of its --limit-index-memory; see limits::IndexRoom
+  uint64_t max_learners = 0;        // 0: unknown
+  uint64_t fragmented_percent = 0;  // of its --limit-index-memory; see limits::IndexUsage
+  limits::ApplyLimits limits = {};
   bool is_detached = false;  // its data directory is no longer the one that it has opened; see jobs::DirectoryMonitor
   MemberLoad load = {};
   MemberHealth health = {};
   std::string backup = {};  // an encoded backup::PeerState; empty without --backup-url
-  int64_t unix_ms = 0;      // its clock; 0: unknown
+  Index backup_end = {};    // the last entry that it knows to be in the backup; 0: unknown
+  // Its WAL has all entries from this one on, so it can continue a backup that ends there or later; 0: it can't.
+  Index backup_from = {};
+  int64_t unix_ms = 0;  // its clock; 0: unknown
 };
 
 // True if the response to a status request shows an etcd member, which doesn't have that endpoint.

@@ -221,8 +221,11 @@ class Planner {
   bool has_saved(const Participant& each) const {
     return !input_.probe_acks || input_.probe_acks->contains(each.member);
   }
+  const MemberStatus* status_of(const Participant& each) const {
+    return each.member == self_.id ? &self_ : each.status.ok() ? &*each.status : nullptr;
+  }
   bool may_lose_data(const Participant& each) const {
-    const MemberStatus* status = each.member == self_.id ? &self_ : each.status.ok() ? &*each.status : nullptr;
+    const MemberStatus* const status = status_of(each);
     return status != nullptr && (status->is_detached || status->has_corruption);
   }
   bool keeps_quorum_without(const Participant& victim) const {
@@ -234,6 +237,16 @@ class Planner {
       healthy += is_healthy(each) && has_saved(each) ? 1 : 0;
     }
     return healthy > voters / 2 || mutant("server.removal_ignores_quorum");
+  }
+
+  bool keeps_backup_without(const Participant& victim) const {
+    std::vector<const MemberStatus*> others;
+    for (const Participant& each : input_.participants)
+      if (&each != &victim && is_healthy(each) && status_of(each) != nullptr && !status_of(each)->is_detached)
+        others.push_back(status_of(each));
+    if (victim.member == self_.id || runs_as_member(victim)) return !is_needed_by_backup(status_of(victim), others);
+    const bool may_return = victim.status.ok() ? !victim.status->is_waiting() : !runs_etcd(victim.status);
+    return !may_return || input_.gone.contains(victim.member) || !is_needed_by_backup(nullptr, others);
   }
 
   // A leader never removes itself: a voter that missed the commit might need its vote.
@@ -270,6 +283,8 @@ class Planner {
           if (votes(other) && !has_saved(other)) blocked(other, "hasn't saved the last entry");
           if (votes(other) && may_lose_data(other)) blocked(other, "has a corrupt or replaced data directory");
         }
+      } else if (!keeps_backup_without(*each)) {
+        blocked(*each, fmt::format("is due for removal, but {}", kNeededByBackup));
       } else if (each->member == self_.id) {
         return transfer_leadership(*each);
       } else if (votes(*each) && !input_.probe_acks && record(self_.id) != nullptr) {
@@ -305,6 +320,19 @@ std::vector<Participant> list_participants(const membership::InitialCluster& wan
       participants.push_back(unwanted(member));
   }
   return participants;
+}
+
+bool is_needed_by_backup(const MemberStatus* member, const std::vector<const MemberStatus*>& others) {
+  constexpr Index kNever(UINT64_MAX);
+  Index end = member != nullptr ? member->backup_end : Index(0), others_from = kNever;
+  for (const MemberStatus* other : others) {
+    end = std::max(end, other->backup_end);
+    if (other->backup_from) others_from = std::min(others_from, other->backup_from);
+  }
+  const auto has_backup = [](const MemberStatus* other) { return !other->backup.empty(); };
+  if (others_from <= end || std::ranges::none_of(others, has_backup)) return false;
+  if (member == nullptr) return others_from != kNever;
+  return member->backup_from && (end ? member->backup_from <= end : member->backup_from < others_from);
 }
 
 MembershipStep plan_next_step(PlanInput input) {

@@ -3,7 +3,7 @@
 //
 // The order is: update the URLs of a member that has moved, promote a learner, remove a member whose machine has lost
 // its data, add a waiting machine as a learner, and finally remove unlisted members. No step leaves fewer running
-// voters than a quorum.
+// voters than a quorum, or removes the last member with log entries that the backup lacks.
 #pragma once
 
 #include <optional>
@@ -38,6 +38,7 @@ struct PlanInput {
   std::vector<std::string> advertised = {};  // this member's peer URLs
   std::set<MemberId> caught_up = {};         // learners that have caught up enough to be promoted
   std::set<MemberId> abandoned = {};         // learners that have been unresponsive for a long time
+  std::set<MemberId> gone = {};              // members that have been down for longer than a restart takes
   // The members that have acknowledged the entry of a recent `probe`; nothing if there was none.
   std::optional<std::set<MemberId>> probe_acks = {};
   std::set<MemberId> failed_successors = {};  // members to which the last leadership transfer failed
@@ -54,5 +55,10 @@ struct MembershipStep {
   std::string reason = {};
 };
 MembershipStep plan_next_step(PlanInput input);
+
+// True if removing `member` may leave a gap in the backup, because none of the `others` has all the entries that the
+// backup lacks (docs/decisions/0121). `member` is null if it doesn't respond.
+bool is_needed_by_backup(const MemberStatus* member, const std::vector<const MemberStatus*>& others);
+inline constexpr std::string_view kNeededByBackup = "only its WAL has the writes that aren't in the backup yet";
 
 }  // namespace holdfast::cluster

@@ -34,7 +34,8 @@ enum ResponseField : uint8_t {
   kBeforeTerm,
   kSummary,
   kLogEnd,
-  kVoter
+  kVoter,
+  kLineage
 };
 // Bounds the memory for a response with tiny records or entries.
 constexpr size_t kResponseItemsMax = 1 << 20;
@@ -79,6 +80,7 @@ void decode_log_field(const wire::Field& field, RepairRequest& request) {
 bool decode_log_field(const wire::Field& field, RepairResponse& response) {
   if (field.number == kSummary) return unpack(field.bytes, numbers_of(response.summary));
   if (field.number == kVoter) response.summary.voters.emplace(field.varint);
+  if (field.number == kLineage) response.summary.lineage = membership::Lineage::decode(field.bytes);
   if (field.number == kLogEnd)
     response.summary.end =
         static_cast<wal::LogEnd>(std::min(field.varint, static_cast<uint64_t>(wal::LogEnd::corrupt)));
@@ -142,6 +144,7 @@ std::string encode(const RepairResponse& response) {
   writer.put_nonempty_bytes(kPiece, response.piece);
   writer.put_bytes(kSummary, pack(numbers_of(response.summary)));
   writer.put_uint64(kLogEnd, static_cast<uint64_t>(response.summary.end));
+  writer.put_nonempty_bytes(kLineage, response.summary.lineage.encode());
   for (const MemberId voter : response.summary.voters) writer.put_uint64(kVoter, voter.value);
   for (const auto& [id, entry] : response.fragments.entries) writer.put_bytes(kEntry, raft::encoded(entry));
   for (const auto& [term, before] : response.fragments.before_term)

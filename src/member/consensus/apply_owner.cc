@@ -1,6 +1,7 @@
 #include "consensus/apply_owner.h"
 
 #include <algorithm>
+#include <functional>
 
 #include "base/coverage_probe.h"
 #include "base/errors.h"
@@ -17,8 +18,13 @@ size_t left_out_bytes(const apply::Result& result) {
   return bytes;
 }
 
-bool is_put(const raft::Entry& entry) {
-  return entry.type == raft::EntryType::normal && api::begins_with(entry.data.view(), api::Command::put);
+constexpr api::Command kAddingCommands[] = {api::Command::put, api::Command::txn, api::Command::lease_grant};
+constexpr env::Duration kCompactionPoll = std::chrono::milliseconds(5);
+
+bool may_add_data(api::Command command) { return std::ranges::contains(kAddingCommands, command); }
+
+bool has_command(const raft::Entry& entry, api::Command command) {
+  return entry.type == raft::EntryType::normal && api::begins_with(entry.data.view(), command);
 }
 }  // namespace
 
@@ -32,8 +38,8 @@ ApplyOwner::ApplyOwner(Parts parts, MemberId self, Index applied)
 
 void ApplyOwner::apply(raft::Message request) {
   // One put takes less time than a thread switch. Raft waits meanwhile, so only a member without peers does this.
-  const bool here =
-      request.entries.size() == 1 && is_put(request.entries[0]) && parts_.raft_state.has_applied_all_acknowledged();
+  const bool here = request.entries.size() == 1 && has_command(request.entries[0], api::Command::put) &&
+                    parts_.raft_state.has_applied_all_acknowledged();
   Task task = [this, request = std::move(request)]() mutable { enqueue(std::move(request)); };
   here ? parts_.executor.dispatch(std::move(task)) : parts_.executor.post(std::move(task));
 }
@@ -81,6 +87,8 @@ void ApplyOwner::run() {
     } else {
       coverage_probe<"consensus.order_applied_in_parts">();
       requests_.push_front(std::move(request));
+      running_ = !backend.congested();
+      if (running_) return void(parts_.executor.post_after(kCompactionPoll, [this] { run(); }));
     }
   }
 }
@@ -109,9 +117,43 @@ void ApplyOwner::finish_install(const raft::SnapshotMetadata& snapshot) {
   run();
 }
 
-// Returns false if it stops early because the backend is congested: small entries can cause large writes.
+// A member that catches up would otherwise replay writes faster than it carries out the compactions between them.
+bool ApplyOwner::waits_for_compaction(const raft::Entry& entry) {
+  mvcc::Store& store = *parts_.machine.store();
+  if (!store.is_full_until_compacted() || parts_.machine.no_space_alarm() ||
+      std::ranges::none_of(kAddingCommands, std::bind_front(has_command, std::cref(entry))))
+    return false;
+  const env::Instant now = parts_.executor.now();
+  if (!space_wait_ || space_wait_->target != store.compacted_revision()) space_wait_ = store.request_space(now);
+  coverage_probe<"consensus.apply_waits_for_compaction">();
+  return !space_wait_->is_over(store.compaction_progress(mvcc::SpaceIn::database), now) &&
+         !mutant("apply.outruns_compactions");
+}
+
+// A pending compaction may make room, unless it has stalled.
+bool ApplyOwner::is_out_of_space() const {
+  apply::StateMachine& machine = parts_.machine;
+  const mvcc::Store& store = *machine.store();
+  if (machine.backend().quota_size() < store.options().database_bytes_max || machine.no_space_alarm()) return false;
+  return !store.is_full_until_compacted() || mutant("apply.outruns_compactions") ||
+         (space_wait_ && space_wait_->target == store.compacted_revision() &&
+          space_wait_->is_over(store.compaction_progress(mvcc::SpaceIn::database), parts_.executor.now()));
+}
+
+// The entries may be old, and the cluster may have freed their space since. So it catches up first.
+void ApplyOwner::check_space() {
+  if (checks_space_ || !is_out_of_space()) return;
+  checks_space_ = true;
+  if (mutant("apply.outruns_compactions")) return raise_no_space_([this] { checks_space_ = false; });
+  parts_.reads.add({&parts_.executor, [this](const absl::Status& status) {
+                      checks_space_ = status.ok() && !stopped_ && is_out_of_space();
+                      if (checks_space_) raise_no_space_([this] { checks_space_ = false; });
+                    }});
+}
+
+// Returns false if it stops early. Small entries can cause large writes, and so congest the backend.
 bool ApplyOwner::execute(raft::Message& request) {
-  bool congested = false;
+  bool must_wait = false;
   const raft::Entry* expected = request.entries.begin();  // the first entry not passed to expect() yet
   for (const raft::Entry& entry : request.entries) {
     if (&entry == expected) {
@@ -121,8 +163,8 @@ bool ApplyOwner::execute(raft::Message& request) {
       expected += count;
     }
     if (entry.index <= applied_) continue;
-    congested = parts_.machine.backend().congested();
-    if (congested) break;
+    must_wait = parts_.machine.backend().congested() || waits_for_compaction(entry);
+    if (must_wait) break;
     CHECK(entry.index == applied_ + 1, "entry {} committed after {} applied", entry.index.value, applied_.value);
     apply_entry(entry);
     parts_.machine.backend().entry_boundary();
@@ -136,7 +178,7 @@ bool ApplyOwner::execute(raft::Message& request) {
   respond();
   parts_.raft_state.set_applied(applied_);
   applied_total_.set(static_cast<double>(applied_.value));
-  return !congested;
+  return !must_wait;
 }
 
 void ApplyOwner::respond() {
@@ -148,12 +190,13 @@ void ApplyOwner::respond() {
 // membership changes (CLU-11: raft must have finished this change before it gets the next one).
 void ApplyOwner::finish(raft::Message request) {
   parts_.raft.executor().dispatch([this, responses = std::move(request.responses), conf = std::move(conf_results_),
-                                   unanswered = std::exchange(unanswered_, {}), term = applied_term_]() mutable {
+                                   term = applied_term_]() mutable {
     parts_.raft.on_apply_done(std::move(responses));
     for (ConfResult& c : conf) parts_.waits.trigger(c.id, std::move(c.result));
-    parts_.raft.repeat_lost_proposals(term, unanswered);
+    parts_.raft.repeat_lost_proposals(term);
   });
   conf_results_.clear();
+  if (std::exchange(has_written_, false)) check_space();
   for (ApplyListener* listener : listeners_) listener->on_applied(applied_, applied_term_);
 }
 
@@ -166,7 +209,7 @@ void ApplyOwner::apply_entry(const raft::Entry& entry) {
 }
 
 void ApplyOwner::apply_normal(const raft::Entry& entry) {
-  const bool should_apply = parts_.machine.begin_entry(entry.index, entry.term);
+  const bool should_apply = parts_.machine.begin_entry(entry.index, entry.term, entry.data.view());
   if (entry.data.empty()) {
     // A new leader's first entry is empty (PUT-18). Later empty entries in the same term are conf changes that raft
     // rejected. etcd treats them as the start of the term again, and so extends leases whose revocation is already
@@ -187,21 +230,12 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
   if (!has_waiter) parts_.waits.note_remote_entry();
   std::unique_ptr<apply::Result> result =
       parts_.machine.apply(*request, {.should_apply = should_apply, .has_waiter = has_waiter});
-  if (result == nullptr) return;
-  if (!result->exceeds_quota || parts_.machine.no_space_alarm()) {
-    responses_.push_back({id, std::move(result)});
-    return;
-  }
-  coverage_probe<"consensus.quota_exceeded_in_apply">();
-  parts_.log.audited(Audited::alarm, LogLevel::warn, "message exceeded backend quota; raising alarm",
-                     {{"quota-size-bytes", parts_.machine.quota().limit_bytes()}});
-  unanswered_.push_back(id);
-  raise_no_space_(
-      [waits = &parts_.waits, id, result = std::move(result)]() mutable { waits->trigger(id, std::move(result)); });
+  has_written_ = has_written_ || (should_apply && may_add_data(request->command()));
+  if (result != nullptr) responses_.push_back({id, std::move(result)});
 }
 
 void ApplyOwner::apply_conf_change(const raft::Entry& entry) {
-  const bool should_apply = parts_.machine.begin_entry(entry.index, entry.term);
+  const bool should_apply = parts_.machine.begin_entry(entry.index, entry.term, entry.data.view());
   absl::StatusOr<raft::ConfChange> change = absl::InvalidArgumentError("only conf changes of version 1 are used");
   if (entry.type == raft::EntryType::conf_change) change = raft::decode_conf_change(entry.data);
   if (!change.ok())

@@ -6,6 +6,7 @@
 #include <deque>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <variant>
 #include <vector>
 
@@ -42,9 +43,9 @@ class ApplyOwner : public ApplySink {
   // applied again; those up to the backend's consistent index change nothing (PUT-16).
   ApplyOwner(Parts parts, MemberId self, Index applied);
 
-  // `raise` is called on the executor when a write exceeds the quota and the NOSPACE alarm isn't active yet (PUT-14).
-  // It must propose the alarm and then run `respond`, even if the proposal fails.
-  void on_no_space(std::function<void(Task respond)> raise) { raise_no_space_ = std::move(raise); }
+  // `raise` is called on the executor if writes have left the database above its quota (PUT-14). It must propose the
+  // NOSPACE alarm and then call `then`, even if the proposal fails.
+  void on_no_space(std::function<void(Task then)> raise) { raise_no_space_ = std::move(raise); }
   void add_listener(ApplyListener& listener) { listeners_.push_back(&listener); }
   // Like add_listener(), but the listener also sees each request before it is applied. There can be only one.
   void set_entry_listener(EntryListener& listener) {
@@ -75,6 +76,9 @@ class ApplyOwner : public ApplySink {
   void run();
   void begin_install(const raft::Snapshot& snapshot);
   void finish_install(const raft::SnapshotMetadata& snapshot);
+  bool waits_for_compaction(const raft::Entry& entry);
+  bool is_out_of_space() const;
+  void check_space();
   bool execute(raft::Message& request);
   void apply_entry(const raft::Entry& entry);
   void apply_normal(const raft::Entry& entry);
@@ -87,10 +91,13 @@ class ApplyOwner : public ApplySink {
   const MemberId self_;
   env::Gauge& applied_total_;
   std::function<void(Task)> raise_no_space_;
+  bool checks_space_ = false;
+  std::optional<mvcc::SpaceWait> space_wait_;
+  bool has_written_ = false;  // during the current request
   std::vector<ApplyListener*> listeners_;
   EntryListener* entry_listener_ = nullptr;
   std::deque<Order> requests_;
-  // Processing is paused until the backend has capacity or a snapshot is installed; run() then continues.
+  // Processing is paused until the backend has capacity, a compaction frees space, or a snapshot is installed; run() then continues.
   bool running_ = false;
   Term term_begun_{0};  // the latest term whose first entry is applied
   bool stopped_ = false;
@@ -98,7 +105,6 @@ class ApplyOwner : public ApplySink {
   Term applied_term_;
   std::vector<WaitTable::Completion> responses_;  // results of applied entries, not sent yet
   std::vector<ConfResult> conf_results_;          // of the current request
-  std::vector<uint64_t> unanswered_;              // applied requests whose responses wait for an alarm
 };
 
 }  // namespace holdfast::consensus

@@ -6,6 +6,7 @@
 #include <functional>
 #include <string>
 
+#include "cluster/member_status.h"
 #include "consensus/apply_owner.h"
 #include "consensus/log_writer.h"
 #include "consensus/member_info.h"
@@ -31,7 +32,7 @@ struct BackupSource {
   // The backend quota, if the database's free pages count towards it (MemberConfig::quota_like_etcd); otherwise
   // negative.
   int64_t file_bytes_max;
-  std::function<std::string()>& status;  // the backup sets it to a thread-safe source of MemberStatus::backup
+  std::function<void(cluster::MemberStatus&)>& describe;  // the backup sets it, to fill in its fields; thread-safe
 };
 
 }  // namespace holdfast::consensus

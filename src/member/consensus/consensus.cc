@@ -99,8 +99,7 @@ absl::Status Consensus::open_raft() {
       datadir::has_marker(environment.files, config, datadir::Marker::lacks_entries);
   RETURN_IF_ERROR(lacks_entries.status());
   options.lacks_entries = *lacks_entries && !mutant("server.forgets_lost_entries");
-  options.has_unconfirmed_end = log.contents.has_unconfirmed_end;
-  options.confirm_end = [this] { writer_->after_appends([this] { dependencies_.log.wal->confirm_end(); }); };
+  options.applied_lineage = [&machine = *state_.machine] { return machine.lineage(); };
   options.store_lacks_entries = [this](bool lacks) {
     writer_->after_appends([this, lacks] { store_lacks_entries(lacks); });
   };
@@ -173,9 +172,13 @@ void Consensus::open_apply() {
   // Entries may be applied before they are in the WAL, but the backend on disk must never be ahead of it.
   if (!mutant("server.backend_commits_before_the_log"))
     state_.set_commit_barrier([this](Task commit) { writer_->after_appends(std::move(commit)); });
-  snapshots_ = std::make_unique<SnapshotSaver>(
-      executors.apply, *state_.machine, *writer_, environment.log, log.snapshot.index,
-      SnapshotSaver::Options{config.snapshot_count, config.thresholds.snapshot_log_bytes, log.member});
+  // The WAL since the last snapshot can't be purged, so it must not fill a small disk.
+  uint64_t log_bytes = config.thresholds.snapshot_log_bytes;
+  if (const auto space = environment.files.disk_space(config.wal_path()); space.ok())
+    log_bytes = std::min(log_bytes, std::max<uint64_t>(space->total_bytes / 16, config.wal_segment_bytes / 4));
+  snapshots_ =
+      std::make_unique<SnapshotSaver>(executors.apply, *state_.machine, *writer_, environment.log, log.snapshot.index,
+                                      SnapshotSaver::Options{config.snapshot_count, log_bytes, log.member});
   if (log.is_trimmed) snapshots_->force();
   state_.on_cluster_version_lowered([this] { snapshots_->force(); });
   apply->add_listener(*state_.watch_publisher);
@@ -192,6 +195,7 @@ void Consensus::open_apply() {
                         .bulk = executors.bulk,
                         .snapshots = *snapshot_sender,
                         .peers = peers,
+                        .database_bytes = [this] { return shared_.view.db_size_in_use(); },
                         .files = environment.files,
                         .metrics = environment.metrics,
                         .log = environment.log},

@@ -72,13 +72,12 @@ void drop_superseded_commits(std::vector<raft::Message>& messages) {
 
 }  // namespace
 
-GuardedNode::GuardedNode(const raft::Config& config, bool lacks_entries, bool has_unconfirmed_end)
+GuardedNode::GuardedNode(const raft::Config& config, bool lacks_entries, AppliedLineage applied)
     : RawNode(config),
       logger_(*config.logger),
       unsaved_ticks_max_(kUnsavedTimeoutsMax * config.election_tick),
       silent_ticks_max_(config.election_tick),
-      rollback_(raft(), config, lacks_entries),
-      reboot_(raft(), config, has_unconfirmed_end),
+      rollback_(raft(), config, lacks_entries, std::move(applied)),
       conf_state_(config.storage->initial_state().conf_state) {
   if (!mutant("server.campaigns_with_old_voters")) commit_superseded_changes();
 }
@@ -100,7 +99,6 @@ void GuardedNode::tick() {
   const bool has_saved = std::exchange(first_unsaved_, unsaved.offset()) != unsaved.offset();
   unsaved_ticks_ = has_saved || (unsaved.empty() && unsaved.snapshot() == nullptr) ? 0 : unsaved_ticks_ + 1;
   rollback_.tick();
-  reboot_.tick();
   idle_ticks_ = may_campaign() ? 0 : idle_ticks_ + 1;
   if (idle_ticks_ == 0) RawNode::tick();
   // A voter notices the loss of its leader by campaigning. Clients that require a leader must leave a learner too.
@@ -221,7 +219,7 @@ void GuardedNode::learn_commit_from(const raft::Message& request) {
 }
 
 void GuardedNode::step_from_peer(raft::Message message) {
-  if (!admit(message) || !reboot_.allows(message)) return;
+  if (!admit(message)) return;
   if (message.from == lead()) idle_ticks_ = 0;
   if (is_vote_request(message)) {
     // Without pre-vote, raft ignores a candidate of an earlier term. One that this member doesn't know as a voter gets no
@@ -375,14 +373,15 @@ void LogRetention::on_applied(const GuardedNode& node) {
   // The storage has only stable entries.
   const Index applied = std::min(node.applied(), node.raw().raft().log().unstable().offset() - 1);
   const bool too_large = bytes_ > options_.catchup_bytes;
-  if (applied < compacted_at_ + (too_large ? 1 : options_.compact_every)) return;
+  // A new member must get a snapshot: etcd could misapply entries that were admitted while only Holdfast was present.
+  const bool is_whole = storage_.first_index() == Index(1);
+  if (applied < compacted_at_ + (too_large || is_whole ? 1 : options_.compact_every)) return;
   if (applied > storage_.last_index()) return;  // a received snapshot is being saved
-  // Keep the whole log while it is short. A follower that needs it from the first entry then needs no snapshot.
-  if (applied <= options_.catchup_entries && !too_large) return;
+  if (applied <= options_.catchup_entries && !too_large && !is_whole) return;
   if (too_large) coverage_probe<"consensus.log_compacted_for_its_size">();
   compacted_at_ = applied;
   if (!storage_.create_snapshot(applied, &node.conf_state(), SharedBytes()).ok()) return;
-  const Index compact_to = drop_appends(applied);
+  const Index compact_to = std::max(drop_appends(applied), Index(1));
   if (compact_to >= storage_.first_index()) (void)storage_.compact(compact_to);
 }
 

@@ -2,7 +2,6 @@
 // library:
 //  - It drops messages that no correct member sends. Raft would abort the process on them.
 //  - After a rollback of disks, it takes no part in elections, and follows no other history (RollbackGuard).
-//  - After a reboot, it waits briefly for all voters before it helps to elect a leader (RebootGuard).
 //  - While its disk hangs, it drops all messages, so that clients and the other members see that it has failed.
 //  - A leader confirms no read index before it has committed an entry of its term, even if it is the only voter.
 //  - Nor does a removed leader that leaves one voter behind. Raft would mistake itself for that voter.
@@ -21,7 +20,6 @@
 #include <string_view>
 #include <vector>
 
-#include "consensus/reboot_guard.h"
 #include "consensus/rollback_guard.h"
 #include "raft/raw_node.h"
 #include "raft/storage.h"
@@ -30,8 +28,8 @@ namespace holdfast::consensus {
 
 class GuardedNode : private raft::RawNode {
  public:
-  // `config.async_storage_writes` must be set. For the other arguments, see RollbackGuard and RebootGuard.
-  explicit GuardedNode(const raft::Config& config, bool lacks_entries = false, bool has_unconfirmed_end = false);
+  // `config.async_storage_writes` must be set. For the other arguments, see RollbackGuard.
+  explicit GuardedNode(const raft::Config& config, bool lacks_entries = false, AppliedLineage applied = {});
   GuardedNode(const GuardedNode&) = delete;
   GuardedNode& operator=(const GuardedNode&) = delete;
 
@@ -74,7 +72,6 @@ class GuardedNode : private raft::RawNode {
   void set_sole_voter_check(SoleVoterCheck result);
   bool is_learner() const;
   const RollbackGuard& rollback_guard() const { return rollback_; }
-  const RebootGuard& reboot_guard() const { return reboot_; }
   Fence fence() const;
   // Makes the member drop all messages, for a reason that a background job has found. Fence::none ends that,
   // except for Fence::other_history, which lasts until a restart.
@@ -104,7 +101,6 @@ class GuardedNode : private raft::RawNode {
   int64_t unsaved_ticks_ = 0;  // for which first_unsaved_ has waited for the disk
   Index first_unsaved_;
   RollbackGuard rollback_;
-  RebootGuard reboot_;
   Fence imposed_fence_ = Fence::none;
   SoleVoterCheck sole_voter_check_ = SoleVoterCheck::may_lead;
   int64_t idle_ticks_ = 0;  // that raft has missed since the leader's last message

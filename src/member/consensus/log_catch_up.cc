@@ -55,6 +55,7 @@ void LogCatchUp::send(MemberId id, Follower& follower, wal::CommittedEntries::Pi
   raft::Message append = empty_append(follower.snapshot, piece.previous_index, piece.previous_term);
   append.commit = follower.position = piece.previous_index + piece.entries.size();
   follower.position_term = piece.entries.empty() ? piece.previous_term : piece.entries.back().term;
+  if (!follower.has_matched) append.context = follower.snapshot.context;  // see RollbackGuard
   append.entries = raft::Entries(std::move(piece.entries));
   const size_t bytes = append.entries.size() * sizeof(raft::Entry) + raft::payload_size(append.entries);
   follower.in_flight.push_back({append.index, follower.position, bytes});
@@ -154,6 +155,18 @@ void LogCatchUp::on_read(MemberId id, const wal::CommittedEntries* reader,
   if (!piece.ok() || piece->entries.empty()) {
     parts_.log.info("the WAL can't bring a follower up to date; sending a snapshot",
                     {{"to", id}, {"error", message(piece.status())}});
+    return send_snapshot(id);
+  }
+  for (const raft::Entry& entry : piece->entries) follower.read_bytes += sizeof entry + entry.data.size();
+  follower.read_entries += piece->entries.size();
+  const uint64_t missing =
+      parts_.raft.node().committed() - std::min(parts_.raft.node().committed(), piece->previous_index);
+  const bool knows_average = follower.read_bytes >= options_.window_bytes;
+  if (knows_average && !snapshots_.contains(id) &&
+      follower.read_bytes / follower.read_entries * missing >
+          std::max<uint64_t>(parts_.database_bytes(), options_.window_bytes)) {
+    coverage_probe<"consensus.snapshot_is_cheaper">();
+    parts_.log.info("a snapshot is smaller than the entries that a follower lacks", {{"to", id}, {"entries", missing}});
     return send_snapshot(id);
   }
   if (!follower.has_matched)

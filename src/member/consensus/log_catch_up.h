@@ -2,13 +2,14 @@
 // (docs/decisions/0098). They travel as ordinary MsgApp, so the follower may be etcd.
 //
 // It replaces the snapshot that Raft requests. Raft sends nothing to that follower meanwhile, and resumes when an
-// acknowledgement reaches the entries in memory (raft/leader.cc). If the files lack an entry, the follower gets the
-// snapshot after all.
+// acknowledgement reaches the entries in memory (raft/leader.cc). If the files lack an entry, or the missed entries are
+// larger than the database, the follower gets the snapshot after all.
 //
 // Call the methods on the raft executor, unless they say otherwise.
 #pragma once
 
 #include <deque>
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -39,6 +40,7 @@ class LogCatchUp final : public SnapshotSink {
     env::Executor& bulk;
     SnapshotSink& snapshots;  // sends a real snapshot if the WAL can't be used
     Peers& peers;
+    std::function<int64_t()> database_bytes;
     env::FileSystem& files;
     env::Metrics& metrics;
     Logger& log;
@@ -76,6 +78,7 @@ class LogCatchUp final : public SnapshotSink {
     std::deque<Sent> in_flight = {};
     uint64_t step_back = 1;  // after a rejection without a useful hint
     int idle_ticks = 0;
+    uint64_t read_entries = 0, read_bytes = 0;  // their ratio estimates the size of the rest
   };
   const raft::Progress* waiting_progress(MemberId id, const Follower& follower) const;
   void send(MemberId id, Follower& follower, wal::CommittedEntries::Piece piece);

@@ -2,8 +2,10 @@
 
 #include <span>
 
+#include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
+#include "base/mutant.h"
 
 namespace holdfast::consensus {
 
@@ -59,6 +61,7 @@ void LogWriter::stop() {
 }
 
 void LogWriter::require(const absl::Status& status) {
+  CHECK(status.ok() || !mutant("server.asserts_that_the_disk_works"));
   if (!status.ok()) parts_.process.die(message(status));
 }
 

@@ -15,6 +15,7 @@
 #include "base/task.h"
 #include "base/types.h"
 #include "env/executor.h"
+#include "limits/limit_table.h"
 
 namespace holdfast::apply {
 struct Alarm;  // apply/alarm_store.h
@@ -63,6 +64,8 @@ class MemberInfo {
   // True for a learner without --learner-serves-clients, which refuses most requests (GEN-08).
   virtual bool is_restricted_learner() const { return is_learner(); }
   virtual Fence fence() const { return Fence::none; }
+  // True if this member is fenced, or hasn't heard from a leader for longer than an election takes.
+  virtual bool is_cut_off() const { return false; }
   virtual bool installs_snapshot() const { return false; }
   virtual int64_t db_size() const = 0;     // bytes allocated, BKT-15
   virtual int64_t quota_size() const = 0;  // bytes that count towards the quota
@@ -79,6 +82,8 @@ class MemberInfo {
   virtual bool lacks_space() const = 0;
   // Members, versions and downgrade state: an immutable copy, never null.
   virtual std::shared_ptr<const membership::RaftCluster> cluster() const = 0;
+  // The smallest among the other members, as far as they have reported them.
+  virtual limits::ApplyLimits peer_limits() const { return {}; }
   virtual int64_t db_size_in_use() const = 0;       // bytes
   virtual bool disk_full() const = 0;               // only a small reserve is left, for deletes and compactions
   virtual bool waits_for_space() const = 0;         // a backend commit is being retried, because the disk is full

@@ -45,7 +45,7 @@ void BackendOperations::defragment(env::Executor& reply_on, Done done) {
     // Shared because the backend's callback must be copyable; called once.
     auto shared = std::make_shared<Done>(std::move(done));
     // Otherwise it would copy the history that a watcher has retained.
-    const mvcc::SpaceWait wait = member_.store()->request_space(mvcc::SpaceIn::database, apply_.now());
+    const mvcc::SpaceWait wait = member_.store()->request_space(apply_.now());
     after_compactions(member_, apply_, wait, [this, &reply_on, shared, wait] {
       const auto respond = [&reply_on, shared](const absl::Status& status) {
         reply_on.post([shared, status] { (*shared)(status); });

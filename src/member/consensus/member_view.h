@@ -22,12 +22,17 @@ namespace holdfast::consensus {
 class MemberView : public MemberInfo {
  public:
   MemberView(MemberId member, ClusterId cluster, const PublishedRaftState& raft_state, bool learner_serves_clients)
-      : member_(member), cluster_(cluster), raft_state_(raft_state), learner_serves_clients_(learner_serves_clients) {}
+      : member_(member), cluster_(cluster), raft_state_(raft_state), learner_serves_clients_(learner_serves_clients) {
+    peer_limits_.store(std::make_shared<const limits::ApplyLimits>());
+  }
 
   // Sets the state to read from. Call it on the apply executor, at startup and after a snapshot was installed.
   void use_backend(const apply::StateMachine& machine, std::shared_ptr<backend::Backend> backend);
   void set_storage_version(std::string version);
   void set_raft_status(raft::Status status);
+  void set_peer_limits(const limits::ApplyLimits& limits) {
+    if (limits != peer_limits()) peer_limits_.store(std::make_shared<const limits::ApplyLimits>(limits));
+  }
   void set_slow_disk(bool slow) { slow_disk_ = slow; }
   // Publishes what jobs::SpaceMonitor has found. `low`: the disk is full or nearly full. `stops_puts` makes
   // lacks_space() true even while no NOSPACE alarm is active.
@@ -45,6 +50,7 @@ class MemberView : public MemberInfo {
   bool is_learner() const override { return raft_state_.is_learner(); }
   bool is_restricted_learner() const override { return !learner_serves_clients_ && is_learner(); }
   Fence fence() const override { return raft_state_.fence(); }
+  bool is_cut_off() const override { return raft_state_.is_cut_off(); }
   bool installs_snapshot() const override { return raft_state_.installs_snapshot(); }
   std::shared_ptr<mvcc::Store> store() const override { return store_.load(); }
 
@@ -53,6 +59,7 @@ class MemberView : public MemberInfo {
   std::vector<apply::Alarm> alarms() const override { return machine_->alarms().list(); }
   bool lacks_space() const override { return stops_puts_ || machine_->alarms().has_nospace(); }
   std::shared_ptr<const membership::RaftCluster> cluster() const override { return machine_->cluster(); }
+  limits::ApplyLimits peer_limits() const override { return *peer_limits_.load(); }
   int64_t db_size_in_use() const override { return backend()->size_in_use(); }
   bool disk_full() const override { return backend()->disk_full(); }
   bool waits_for_space() const override { return backend()->waits_for_space(); }
@@ -70,6 +77,7 @@ class MemberView : public MemberInfo {
   const apply::StateMachine* machine_ = nullptr;  // set before the first read
   Published<mvcc::Store> store_;
   Published<backend::Backend> backend_;
+  Published<const limits::ApplyLimits> peer_limits_;
   std::atomic<bool> slow_disk_ = false;
   std::atomic<bool> low_disk_ = false;
   std::atomic<bool> stops_puts_ = false;

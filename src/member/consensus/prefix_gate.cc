@@ -4,8 +4,12 @@
 #include <utility>
 
 #include "absl/hash/hash.h"
+#include "api/quota.h"
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
+#include "base/kubernetes_magic.h"
+#include "base/mutant.h"
 #include "base/wire.h"
 #include "mvcc/key_index.h"
 #include "rpc.pb.h"
@@ -15,6 +19,7 @@ namespace holdfast::consensus {
 namespace {
 
 namespace pb = etcdserverpb;
+using limits::kIndexBytesPerRevision, limits::Resource, limits::Verdict, limits::WriteKind;
 
 constexpr size_t kEntryCostBytes = 256;  // fixed processing cost charged for each entry
 constexpr double kTurnBytes = 4096;      // at weight 1
@@ -24,6 +29,10 @@ constexpr int64_t kCopyBytesMin = 16 << 10;
 constexpr size_t kAccountBytesMax = 16 << 20;
 // For each key and compaction, so that a controller that loops on a terminating object leaves headroom for others.
 constexpr int64_t kDeletionStepsMax = 12;
+constexpr int64_t kAmpleRoomBytes = 8 << 20;
+constexpr int64_t kFreeRevisionsMax = 1000;  // of the key that Kubernetes writes before each compaction
+// A write should get a definite error before etcdctl or the server times out.
+constexpr env::Duration kCompactionWaitMax = std::chrono::seconds(4);
 
 size_t cost_of(const Proposal& proposal) { return kEntryCostBytes + proposal.data.size(); }
 
@@ -35,7 +44,7 @@ struct KeyChange {
   size_t branch = 0;  // of the outermost transaction
 };
 
-// Estimates by how much a change increases IndexRoom's usage if it creates a key with a lease.
+// Estimates by how much a change increases limits::IndexUsage if it creates a key with a lease.
 size_t index_cost_of(const KeyChange& change) { return change.is_put ? 208 + 3 * change.key.size() : 0; }
 
 mvcc::Usage usage_of_key(const mvcc::KeyIndex& index, std::string_view key) {
@@ -107,12 +116,8 @@ bool visit_changes(const Proposal& proposal, auto visit) {
   return true;
 }
 
-[[gnu::noinline]] size_t index_cost_of_new_keys(const mvcc::KeyIndex& index, const Proposal& proposal) {
-  size_t bytes = 0;
-  visit_changes(proposal, [&](const KeyChange& change) {
-    if (usage_of_key(index, change.key).keys == 0) bytes += index_cost_of(change);
-  });
-  return bytes;
+bool is_lease_grant(const Proposal& proposal) {
+  return proposal.type == raft::EntryType::normal && api::begins_with(proposal.data.view(), api::Command::lease_grant);
 }
 
 }  // namespace
@@ -127,14 +132,13 @@ bool visit_changes(const Proposal& proposal, auto visit) {
 PrefixGate::PrefixGate(Parts parts, Options options)
     : parts_(std::move(parts)), options_(options), accounts_(parts_.rules->all().size()) {}
 
-// The usual case takes no lock. Small batches are merged, so that there are few to check later.
+// The usual case looks up no key. Small batches are merged, so that there are few to check later.
 bool PrefixGate::admit_unchecked(const std::vector<Proposal>& proposals, size_t bytes, size_t index_bytes,
                                  env::Instant now) {
   constexpr size_t kBatchesMax = 16;
   const size_t limit = options_.proposed_bytes.value;
   if (has_rules() || is_holding() || proposals.empty() || proposed_bytes_ + bytes > limit) return false;
-  if (std::cmp_greater(bytes, room_.growth) || index_room_.refuses_new_keys()) return false;
-  if (proposed_index_bytes_ + index_bytes > index_window()) return false;
+  if (!has_ample_room(bytes, index_bytes) || proposed_index_bytes_ + index_bytes > index_window_) return false;
   if (batches_.empty() || batches_.back().bytes > limit / kBatchesMax) batches_.push_back({now, proposals.front().id});
   Batch& batch = batches_.back();
   batch.expires = now + options_.batch_timeout;
@@ -144,6 +148,16 @@ bool PrefixGate::admit_unchecked(const std::vector<Proposal>& proposals, size_t 
   batch.index_bytes += index_bytes;
   proposed_index_bytes_ += index_bytes;
   return true;
+}
+
+// With little space for the WAL, each write must be charged to it.
+void PrefixGate::measure_rooms() {
+  rooms_ = parts_.rooms();
+  least_room_ = log_space_ ? 0 : limits::kUnlimited;
+  const int64_t for_keys = rooms_[Resource::live_index].of(WriteKind::growth);
+  index_window_ =
+      std::min(options_.index_memory.value / 32, static_cast<size_t>(std::max<int64_t>(for_keys / 8, 64 << 10)));
+  for (const limits::Room& room : rooms_) least_room_ = std::min(least_room_, room.of(WriteKind::growth));
 }
 
 void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
@@ -156,9 +170,8 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
         index_bytes += index_cost_of(change);
       });
   }
-  room_ = parts_.database_room();
-  index_room_ = parts_.index_room();
-  const bool may_refuse = has_rules() || room_.growth != INT64_MAX || index_room_.percent() >= 50;
+  measure_rooms();
+  const bool may_refuse = has_rules() || least_room_ < kAmpleRoomBytes;
   if (std::exchange(may_refuse_, may_refuse) != may_refuse) parts_.on_may_refuse(may_refuse);
   if (admit_unchecked(proposals, bytes, index_bytes, now)) return;
   finish_batches(now);
@@ -171,7 +184,9 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   compacted_ = store->compacted_revision();
   ++round_;
   now_ = now;
-  compaction_progress_ = store->compaction_progress(mvcc::SpaceIn::index);
+  freed_ = {store->compaction_progress(mvcc::SpaceIn::index).freed,
+            store->compaction_progress(mvcc::SpaceIn::database).freed};
+  if (may_refuse) measure_rooms();  // a compaction may have finished since
 
   const bool is_contended = is_holding() || proposed_bytes_ + bytes > options_.proposed_bytes.value;
   flows_.advance(now, parts_.waits.take_remote_entries());
@@ -265,7 +280,7 @@ double PrefixGate::Share::turns() const { return static_cast<double>(bytes) / kT
 void PrefixGate::schedule(Proposal& proposal, std::vector<Proposal>& admitted) {
   const Share share = share_of(proposal);
   const auto [flow, extra_bytes] = flows_.add(parts_.waits.client_of(proposal.id), share.key, share.bytes);
-  if (share.weight < 1 || quiet_bytes_ + share.bytes > extra_bytes || proposed_index_bytes_ >= 2 * index_window())
+  if (share.weight < 1 || quiet_bytes_ + share.bytes > extra_bytes || proposed_index_bytes_ >= 2 * index_window_)
     return queue_.push({}, {std::move(proposal), share.turns(), nullptr}, has_rules() ? share.group : flow);
   const size_t before = proposed_bytes_;
   admit(proposal, admitted);
@@ -299,87 +314,121 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   return is_estimate;
 }
 
-// A transaction has the kind of its least privileged put.
-[[gnu::noinline]] limits::WriteKind PrefixGate::classify(const Proposal& proposal) {
-  using enum limits::WriteKind;
-  limits::WriteKind kind = deletion;
+// A transaction has the kind of its least privileged put, and needs what its more expensive branch does.
+PrefixGate::Effect PrefixGate::effect_of(const Proposal& proposal) {
+  if (is_lease_grant(proposal)) {
+    Effect effect{WriteKind::update};
+    effect.needs[Resource::database] = effect.needs[Resource::disk] = api::kLeaseCostBytes;
+    effect.needs[Resource::index] = kIndexBytesPerRevision;
+    return effect;
+  }
+  Effect effect;
+  std::array<limits::ByResource<int64_t>, 2> branches = {};
+  const auto has_key = [this](std::string_view key) { return usage_of_key(*index_, key).keys > 0; };
   visit_changes(proposal, [&](const KeyChange& change) {
     if (!change.is_put) return;
     const mvcc::Usage usage = usage_of_key(*index_, change.key);
-    kind = std::min(kind, limits::classify_put(usage.live_bytes, stored_bytes(*index_, change), change.value));
-    if (kind != deletion) return;
-    int64_t& first =
-        terminating_.try_emplace(absl::Hash<std::string_view>()(change.key), usage.revisions).first->second;
-    first = std::min(first, usage.revisions);  // a compaction may be running
-    if (usage.revisions - first >= kDeletionStepsMax) kind = update;
+    const int64_t bytes = stored_bytes(*index_, change);
+    WriteKind kind = limits::classify({change.key, change.value, usage.live_bytes, bytes}, has_key);
+    if (kind == WriteKind::deletion || kind == WriteKind::likely_deletion) {
+      int64_t& first =
+          terminating_.try_emplace(absl::Hash<std::string_view>()(change.key), usage.revisions).first->second;
+      first = std::min(first, usage.revisions);  // a compaction may be running
+      if (usage.revisions - first >= kDeletionStepsMax) kind = WriteKind::update;
+    }
+    effect.kind = std::min(effect.kind, kind);
+    const int64_t new_key = usage.keys == 0 ? static_cast<int64_t>(index_cost_of(change)) : 0;
+    limits::ByResource<int64_t>& needs = branches.at(change.branch);
+    needs[Resource::database] += api::put_cost(change.key, change.value);
+    needs[Resource::disk] = static_cast<int64_t>(cost_of(proposal));
+    needs[Resource::live_data] += std::max<int64_t>(bytes - usage.live_bytes, 0);
+    if (change.key == kKubernetesCompactionKey && usage.revisions < kFreeRevisionsMax) return;
+    needs[Resource::live_index] += new_key;
+    needs[Resource::index] += std::max(new_key, kIndexBytesPerRevision);
   });
-  return kind;
+  std::ranges::transform(branches[0], branches[1], effect.needs.begin(), std::ranges::max);
+  return effect;
 }
 
-// History needs no room here, because jobs::EmergencyCompactor can discard it.
-[[gnu::noinline]] bool PrefixGate::fits_database(const Proposal& proposal) const {
-  std::array<int64_t, 2> added = {};  // by each branch
-  bool fits = true;
-  visit_changes(proposal, [&](const KeyChange& change) {
-    if (!change.is_put) return;
-    const int64_t before = usage_of_key(*index_, change.key).live_bytes, after = stored_bytes(*index_, change);
-    if (after <= before) return;
-    added[change.branch] += after - before;
-    fits = fits && added[change.branch] <= room_.for_put(change.key, before, after, change.value);
-  });
-  return fits;
+// True if the prefix has room even with all that was written anywhere since it was measured.
+bool PrefixGate::surely_fits(const Claim& claim) const {
+  const Account& account = *claim.account;
+  const int64_t most = account.measured.used + (index_->written_bytes() - account.written) + account.proposed;
+  return account.measured.used >= 0 && most + claim.bytes <= claim.rule->limit_bytes;
 }
 
-// The size of a value doesn't matter to the index, so only a new key counts as growth.
-[[gnu::noinline]] bool PrefixGate::fits_index(const Proposal& proposal, const limits::IndexRoom& index_room) const {
-  const int64_t left = index_room.is_full() ? 0 : INT64_MAX;
-  const auto is = [&](api::Command command) {
-    return proposal.type == raft::EntryType::normal && api::begins_with(proposal.data.view(), command);
-  };
-  if (is(api::Command::lease_grant)) return left > 0;
-  // A compaction keeps the tombstones of its own revision, so one put must be able to precede the next compaction.
-  if (is(api::Command::put) && compacted_ == parts_.store()->current_revision() && proposed_bytes_ == 0) return true;
-  const limits::DatabaseRoom room{.growth = 0, .update = left, .deletion = left};
-  bool fits = true;
-  visit_changes(proposal, [&](const KeyChange& change) {
-    if (!change.is_put) return;
-    const int64_t bytes = stored_bytes(*index_, change), before = usage_of_key(*index_, change.key).keys * bytes;
-    fits = fits && room.for_put(change.key, before, bytes, {}) > 0 && (before > 0 || !index_room.refuses_exempt_keys());
-  });
-  return fits;
-}
-
-// Queries the index only if the prefix could be full with all that was written anywhere since the last time.
-PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind) {
+limits::Room PrefixGate::room_of(const Claim& claim, WriteKind kind) {
   Account& account = *claim.account;
-  const int64_t written = index_->written_bytes();
-  int64_t free_bytes = claim.rule->limit_bytes - claim.bytes;
-  if (account.measured >= 0 && account.measured + (written - account.written) + account.proposed <= free_bytes)
-    return Verdict::fits;
+  limits::PrefixUsage& measured = account.measured;
   if (std::exchange(account.measured_round, round_) != round_) {
-    account.written = written;
+    account.written = index_->written_bytes();
     const mvcc::Usage usage = charged_usage(*index_, *parts_.rules, claim.prefix);
-    account.measured = usage.bytes;
-    account.measured_live = usage.live_bytes;
-    account.least_live = std::min(account.least_live, usage.live_bytes);
-    account.least_total = std::min(account.least_total, usage.bytes);
+    measured = {usage.bytes, usage.live_bytes, std::min(measured.least_used, usage.bytes),
+                std::min(measured.least_live, usage.live_bytes)};
   }
-  if (kind != limits::WriteKind::growth) {
-    account.uses_headroom = true;
-    const int64_t least = kind == limits::WriteKind::deletion ? account.least_total : account.least_live;
-    free_bytes = std::max(claim.rule->limit_bytes, least) + claim.rule->headroom(kind) - claim.bytes;
-  }
-  if (account.measured_live > free_bytes) return Verdict::exceeds;
-  if (account.measured > free_bytes) return Verdict::exceeds_with_history;
-  return account.measured + account.proposed > free_bytes ? Verdict::undecided : Verdict::fits;
+  account.uses_headroom |= kind != WriteKind::growth && !surely_fits(claim);
+  return limits::prefix_room(claim.rule->limit_bytes, measured);
 }
 
-// A watcher of another prefix may be delaying the compaction that frees this one.
-[[gnu::noinline]] bool PrefixGate::waits_for_compaction(Proposal& proposal) {
-  if (compaction_progress_.freed >= compacted_) return false;
-  if (!proposal.space_wait) proposal.space_wait = parts_.store()->request_space(mvcc::SpaceIn::index, now_);
-  return now_ - proposal.space_wait->began < mvcc::SpaceWait::kWriteWaitMax &&
-         !proposal.space_wait->is_over(compaction_progress_, now_);
+limits::Compaction PrefixGate::compaction_for(const Proposal& proposal, const Effect& effect,
+                                              mvcc::SpaceIn where) const {
+  using enum limits::Compaction;
+  if (where == mvcc::SpaceIn::index && mutant("mvcc.retains_history_without_bound")) return none;
+  if (freed_.at(static_cast<size_t>(where)) < compacted_) return pending;
+  if (compacted_ != parts_.store()->current_revision() || proposed_bytes_ > 0 || is_lease_grant(proposal)) return none;
+  const mvcc::Usage all = index_->usage_of_prefix("");
+  return all.bytes - all.live_bytes >= effect.needs[Resource::index] ? needs_revision : none;
+}
+
+// `is_estimate`: see claim().
+[[gnu::noinline]] PrefixGate::Decision PrefixGate::decide(const Proposal& proposal, bool is_estimate) {
+  const Effect effect = effect_of(proposal);
+  const limits::Compaction in_index = compaction_for(proposal, effect, mvcc::SpaceIn::index);
+  if (log_space_) rooms_[Resource::disk] = limits::disk_room(static_cast<int64_t>(*log_space_));
+  Decision worst;
+  for (size_t i = 0; i < rooms_.size(); ++i) {
+    const auto resource = static_cast<Resource>(i);
+    const Verdict verdict =
+        judge(rooms_[resource], effect.kind, effect.needs[resource], 0,
+              resource == Resource::database ? compaction_for(proposal, effect, mvcc::SpaceIn::database) : in_index);
+    if (verdict > worst.verdict) worst = {.verdict = verdict, .resource = resource};
+  }
+  for (const Claim& claim : claims_) {
+    if (surely_fits(claim)) continue;
+    const int64_t in_flight = claim.account->proposed;
+    Verdict verdict = judge(room_of(claim, effect.kind), effect.kind, claim.bytes, in_flight, in_index);
+    if (is_estimate && in_flight > 0) verdict = std::min(verdict, Verdict::waits_for_writes);
+    if (verdict != Verdict::fits && verdict >= worst.verdict) worst = {.verdict = verdict, .claim = &claim};
+  }
+  return worst;
+}
+
+// A member that lags may see space as used that the cluster has freed, so it catches up before it refuses.
+[[gnu::noinline]] void PrefixGate::hold_or_refuse(Proposal& proposal, const Decision& decision) {
+  Account& account = decision.claim != nullptr ? *decision.claim->account : shared_account_;
+  if (decision.verdict == Verdict::waits_for_writes) return hold(proposal, account, /*may_retry=*/false);
+  if (proposal.caught_up == nullptr) {
+    proposal.held_since = now_;
+    proposal.caught_up = std::make_shared<std::optional<absl::Status>>();
+    parts_.catch_up(proposal.caught_up);
+  }
+  const std::optional<absl::Status>& caught_up = *proposal.caught_up;
+  const auto fail = [&waits = parts_.waits, id = proposal.id](const absl::Status& status) { waits.fail(id, status); };
+  if (caught_up && !caught_up->ok()) return fail(*caught_up);
+  const bool is_pending = decision.verdict == Verdict::waits_for_compaction;
+  if (is_pending) {
+    coverage_probe<"consensus.write_waits_for_compaction">();
+    parts_.store()->expedite_compactions(mvcc::CompactionUrgency::urgent);
+    if (now_ - proposal.held_since >= kCompactionWaitMax) return fail(error(EtcdError::too_many_requests));
+  }
+  if (is_pending || !caught_up) return hold(proposal, account, /*may_retry=*/true);
+  if (const Claim* claim = decision.claim) {
+    parts_.on_refused(*claim->rule, claim->prefix, account.measured.used);
+    return fail(limits::prefix_full_error(claim->prefix, claim->rule->limit_bytes));
+  }
+  if (decision.resource >= Resource::live_index) options_.index_memory.count_action();
+  if (decision.resource != Resource::database) return fail(limits::refusal(decision.resource));
+  parts_.raise_alarm([fail] { fail(limits::refusal(Resource::database)); });
 }
 
 void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
@@ -391,54 +440,25 @@ void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
 }
 
 [[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted) {
-  size_t index_bytes = 0;
-  visit_changes(proposal, [&](const KeyChange& change) { index_bytes += index_cost_of(change); });
-  limits::IndexRoom index_room = index_room_;
-  if (index_bytes > index_window())
-    index_room.used_percent += 100 * index_cost_of_new_keys(*index_, proposal) / options_.index_memory.value;
-  if (index_room.refuses_new_keys() && !fits_index(proposal, index_room)) {
-    options_.index_memory.count_action();
-    return void(parts_.waits.fail(proposal.id, limits::index_full_error()));
-  }
   claims_.clear();
-  size_t cost = cost_of(proposal);
+  size_t cost = cost_of(proposal), index_bytes = 0;
   int64_t largest_put = 0;
   bool is_estimate = false;
   const bool is_write = visit_changes(proposal, [&](const KeyChange& change) {
     if (!change.is_put) return;
     const int64_t bytes = stored_bytes(*index_, change);
     if (change.keeps_value) cost += static_cast<size_t>(std::max(bytes, kCopyBytesMin));
+    index_bytes += index_cost_of(change);
     largest_put = std::max(largest_put, bytes);
     is_estimate |= claim(change.key, bytes, change.branch, change.keeps_value);
   });
+  for (Claim& each : claims_) each.bytes = std::ranges::max(std::exchange(each.account->needed, {}));
+  if (!has_ample_room(cost, index_bytes) ||
+      !std::ranges::all_of(claims_, std::bind_front(&PrefixGate::surely_fits, this)))
+    if (const Decision decision = decide(proposal, is_estimate); decision.verdict != Verdict::fits)
+      return hold_or_refuse(proposal, decision);
+  if (log_space_) *log_space_ -= std::min<uint64_t>(*log_space_, cost_of(proposal));
   if (!is_write) return admitted.push_back(std::move(proposal));
-
-  const Claim *exceeded = nullptr, *undecided = nullptr;
-  bool may_fit_later = true;
-  std::optional<limits::WriteKind> kind;  // computed only at a limit
-  for (Claim& each : claims_) {
-    each.bytes = std::ranges::max(std::exchange(each.account->needed, {}));
-    Verdict verdict = judge(each, limits::WriteKind::growth);
-    if (verdict != Verdict::fits) {
-      if (!kind) kind = classify(proposal);
-      verdict = judge(each, *kind);
-    }
-    may_fit_later = may_fit_later && verdict != Verdict::exceeds;
-    if (verdict >= Verdict::exceeds_with_history && !(is_estimate && each.account->proposed > 0))
-      exceeded = &each;
-    else if (verdict != Verdict::fits)
-      undecided = &each;
-  }
-  if (exceeded != nullptr && may_fit_later && waits_for_compaction(proposal))
-    return hold(proposal, *exceeded->account, /*may_retry=*/true);
-  if (exceeded != nullptr) {
-    parts_.on_refused(*exceeded->rule, exceeded->prefix, exceeded->account->measured);
-    return void(
-        parts_.waits.fail(proposal.id, limits::prefix_full_error(exceeded->prefix, exceeded->rule->limit_bytes)));
-  }
-  if (std::cmp_greater(cost, room_.growth) && !fits_database(proposal))
-    return void(parts_.waits.fail(proposal.id, limits::live_data_full_error()));
-  if (undecided != nullptr) return hold(proposal, *undecided->account, /*may_retry=*/false);
 
   Batch& batch = batches_.back();
   for (const Claim& each : claims_) {
@@ -464,8 +484,8 @@ void PrefixGate::forget_measurements() {
     return account.proposed == 0 && account.undecided.empty();
   });
   new_account_bytes_ = 0;
-  for (Account& account : accounts_) account.measured = -1;
-  for (auto& [prefix, account] : wildcard_accounts_) account.measured = -1;
+  for (Account& account : accounts_) account.measured.used = -1;
+  for (auto& [prefix, account] : wildcard_accounts_) account.measured.used = -1;
 }
 
 void PrefixGate::release(std::vector<Proposal>& proposals) {

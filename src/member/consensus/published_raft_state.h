@@ -26,6 +26,8 @@ class PublishedRaftState {
   void set_is_learner(bool learner) { is_learner_.store(learner, std::memory_order_relaxed); }
   void set_lacks_entries(bool lacks) { lacks_entries_.store(lacks, std::memory_order_relaxed); }
   void set_fence(Fence fence) { fence_.store(fence, std::memory_order_relaxed); }
+  // Called by RequestTimeouts, on the raft executor.
+  void set_cut_off(bool cut_off) { is_cut_off_.store(cut_off, std::memory_order_relaxed); }
   // Called by ReadIndex, on the raft executor.
   void set_confirmed_at(env::Instant at) { confirmed_at_.store(at.nanoseconds, std::memory_order_release); }
   // Called by ApplyOwner, when it has applied the first entry of a term, and its listeners have seen that.
@@ -56,6 +58,8 @@ class PublishedRaftState {
   // True while this member doesn't vote, because its log has lost entries that it had acknowledged (RollbackGuard).
   bool lacks_entries() const { return lacks_entries_.load(std::memory_order_relaxed); }
   Fence fence() const { return fence_.load(std::memory_order_relaxed); }
+  // See MemberInfo.
+  bool is_cut_off() const { return is_cut_off_.load(std::memory_order_relaxed); }
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
   bool installs_snapshot() const { return installs_snapshot_.load(std::memory_order_relaxed); }
 
@@ -66,6 +70,7 @@ class PublishedRaftState {
   std::atomic<uint64_t> committed_{0};
   std::atomic<uint64_t> alone_since_{0};
   std::atomic<bool> is_learner_{false};
+  std::atomic<bool> is_cut_off_{false};
   std::atomic<bool> lacks_entries_{false};
   std::atomic<bool> installs_snapshot_{false};
   std::atomic<Fence> fence_{Fence::none};

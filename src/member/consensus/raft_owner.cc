@@ -35,7 +35,7 @@ RaftOwner::RaftOwner(Parts parts, Options options)
       waits_(parts.waits),
       peers_(parts.peers),
       options_(options),
-      node_(with_parts(options.config, parts), options.lacks_entries, options.has_unconfirmed_end),
+      node_(with_parts(options.config, parts), options.lacks_entries, options.applied_lineage),
       retention_(parts.storage, options.retention) {
   env::Metrics& m = parts.metrics;
   metrics_ = {
@@ -136,7 +136,7 @@ void RaftOwner::post(Proposal proposal, env::Executor* caller) {
   log_executor_.post([this, take] {
     executor_.dispatch(
         [this, take, free_bytes = options_.free_log_space_if_low ? options_.free_log_space_if_low() : std::nullopt] {
-          log_space_ = free_bytes;
+          if (gate_ != nullptr) gate_->set_log_space(free_bytes);
           take();
         });
   });
@@ -184,10 +184,6 @@ void RaftOwner::publish_rollback() {
   if (const bool lacks = rollback_guard().lacks_entries(); lacks != raft_state_.lacks_entries()) {
     raft_state_.set_lacks_entries(lacks);
     if (options_.store_lacks_entries) options_.store_lacks_entries(lacks);
-  }
-  if (options_.has_unconfirmed_end && !has_confirmed_end_ && !node_.reboot_guard().outlasts_restart()) {
-    has_confirmed_end_ = true;
-    options_.confirm_end();
   }
   if (!rollback_guard().needs_replacement() || has_requested_replacement_) return;
   has_requested_replacement_ = true;
@@ -381,29 +377,21 @@ void RaftOwner::drop_proposals_of_a_leader() {
   });
 }
 
-// A burst could use up a small reserve before the NOSPACE alarm is raised. The rest is kept for the alarm, and for
-// deletes, which may be short transactions.
-void RaftOwner::refuse_writes_beyond_log_space() {
-  constexpr uint64_t kKeptBytes = 2 << 20, kKeptFromShortTxnsBytes = 512 << 10, kShortTxnBytes = 1024;
-  if (!log_space_ || node_.state() != raft::StateType::leader) return;
-  uint64_t& free_bytes = *log_space_;
-  std::erase_if(proposals_, [&](const Proposal& p) {
-    if (p.type != raft::EntryType::normal) return false;
-    const bool is_txn = api::begins_with(p.data.view(), api::Command::txn);
-    if (!is_txn && !api::begins_with(p.data.view(), api::Command::put)) return false;
-    const uint64_t bytes = sizeof(raft::Entry) + p.data.size();
-    const bool fits = bytes + (is_txn && bytes <= kShortTxnBytes ? kKeptFromShortTxnsBytes : kKeptBytes) <= free_bytes;
-    if (fits)
-      free_bytes -= bytes;
-    else
-      waits_.fail(p.id, error(EtcdError::no_space));
-    return !fits;
-  });
-}
-
 void RaftOwner::drop_abandoned(std::vector<Proposal>& proposals) {
   for (const Proposal& p : proposals) waits_.drop_if_abandoned(p.id);
   std::erase_if(proposals, [this](const Proposal& p) { return !waits_.contains(p.id); });
+}
+
+bool RaftOwner::hears_leader() const {
+  return node_.has_leader() && (node_.state() == raft::StateType::leader ||
+                                2 * node_.raw().raft().election_elapsed() <= options_.config.election_tick);
+}
+
+void RaftOwner::refuse_queued_proposals(env::Instant now) {
+  std::erase_if(proposals_, [&](const Proposal& p) { return waits_.refuse_if_due(p.id, now); });
+  if (mutant("server.refuses_submitted_proposals"))
+    for (const Submitted& each : submitted_)
+      for (const Proposal& p : each.proposals) waits_.refuse_if_due(p.id, now);
 }
 
 // Without a leader, and while leadership is being transferred, proposals stay in this queue until there is a new
@@ -413,11 +401,11 @@ void RaftOwner::submit_proposals() {
   drop_proposals_of_a_leader();
   if (proposals_.empty() && (gate_ == nullptr || !gate_->is_holding())) return;
   if (must_delay_proposals() && are_all_normal(proposals_)) return drop_abandoned(proposals_);
-  const bool must_wait = !node_.has_leader() || node_.raw().raft().lead_transferee() != raft::kNone;
+  const bool must_wait = !hears_leader() || node_.raw().raft().lead_transferee() != raft::kNone;
   if (must_wait || were_waiting_) drop_abandoned(proposals_);
   were_waiting_ = must_wait;
+  if (gate_ != nullptr && !raft_state_.is_leader()) gate_->set_log_space(std::nullopt);
   if (gate_ != nullptr) must_wait ? gate_->release(proposals_) : gate_->filter(proposals_, executor_.now());
-  refuse_writes_beyond_log_space();
   if (must_wait) {
     for (Proposal& p : proposals_) p.has_waited = true;
     return;
@@ -440,9 +428,7 @@ void RaftOwner::submit_proposals() {
   if (!early.empty()) proposals_ = std::move(early);
 }
 
-void RaftOwner::repeat_lost_proposals(Term applied_term, const std::vector<uint64_t>& unanswered) {
-  for (const uint64_t id : unanswered)
-    for (Submitted& each : submitted_) std::erase_if(each.proposals, [id](const Proposal& p) { return p.id == id; });
+void RaftOwner::repeat_lost_proposals(Term applied_term) {
   for (; !submitted_.empty() && submitted_.front().term < applied_term; submitted_.pop_front())
     for (Proposal& p : submitted_.front().proposals) {
       waits_.drop_if_abandoned(p.id);

@@ -40,11 +40,9 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     // True if an earlier run found that the log has lost acknowledged entries. The member then doesn't vote until it
     // has received them again (RollbackGuard).
     bool lacks_entries = false;
+    AppliedLineage applied_lineage = {};
     // Called to persist each change of `lacks_entries`. Must not block.
     std::function<void(bool)> store_lacks_entries = {};
-    bool has_unconfirmed_end = false;  // see RebootGuard
-    // Called once if that was true, when RebootGuard::outlasts_restart() becomes false. Must not block.
-    std::function<void()> confirm_end = {};
     // Called once, when RollbackGuard::needs_replacement() becomes true. Must not block.
     std::function<void()> on_needs_replacement = {};
     // Returns the bytes left for the WAL, or nullopt if space isn't low. A leader refuses writes that don't fit.
@@ -103,14 +101,19 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void on_apply_done(std::vector<raft::Message> responses);
   // Re-proposes requests that were proposed before `applied_term` and still have a waiter: a former leader has lost
   // them (docs/decisions/0101). Call it only after an entry of `applied_term` is applied, and the waiters of all
-  // applied requests have left the WaitTable. `unanswered` lists the exceptions: IDs of applied requests that still
-  // wait for their response, and must not be repeated.
-  void repeat_lost_proposals(Term applied_term, const std::vector<uint64_t>& unanswered);
+  // applied requests have left the WaitTable.
+  void repeat_lost_proposals(Term applied_term);
+  // False without a leader, or if it has been silent for half an election timeout. Proposals stay queued then.
+  bool hears_leader() const;
+  // Drops the queued proposals that WaitTable::refuse_if_due() refuses. None of them is in any member's log.
+  void refuse_queued_proposals(env::Instant now);
   void apply_conf_change(const raft::ConfChange& change, Index entry);
   // Unlike begin_transfer(), this also works on a follower, which forwards the request to its leader.
   void transfer_leader(MemberId to);
-  // Sets the filter that enforces per-prefix quotas on proposals. Null turns them off.
+  // Sets the filter that admits proposals. Null admits all.
   void set_gate(std::unique_ptr<PrefixGate> gate);
+  // Submits the queued proposals and processes raft's output soon.
+  void schedule_ready();
   void campaign();
   void set_sole_voter_check(GuardedNode::SoleVoterCheck result);
   void request_read_index(uint64_t request_id) override;
@@ -143,7 +146,6 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void step_delayed_proposals();
   void arm_tick();
   void restart_ticks();
-  void schedule_ready();
   void run_ready();
   void post(Proposal proposal, env::Executor* caller = nullptr);
   void take_arrived();
@@ -152,7 +154,6 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void drop_abandoned(std::vector<Proposal>& proposals);
   void submit_proposals();
   void drop_proposals_of_a_leader();
-  void refuse_writes_beyond_log_space();
   void publish_alone_since();
   void publish(const raft::SoftState& state);
   void dispatch(std::vector<raft::Message> messages);
@@ -186,9 +187,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::unique_ptr<PrefixGate> gate_;
   std::deque<Submitted> submitted_;             // until a tick finds that no client waits for them
   std::atomic<bool> is_idle_follower_ = false;  // its log writer has nothing to do
-  std::optional<uint64_t> log_space_;           // see Options::free_log_space_if_low
   bool were_waiting_ = false;                   // proposals_ had to wait for a leader
-  bool has_confirmed_end_ = false;
   bool has_requested_replacement_ = false;
   bool ready_scheduled_ = false;
   bool started_ = false;

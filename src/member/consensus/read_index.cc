@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
+#include "api/failover.h"
 #include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
@@ -163,23 +164,30 @@ void ReadIndex::on_applied() {
   }
 }
 
-void ReadIndex::drop_abandoned() {
-  INVARIANT(std::ranges::is_sorted(confirmed_, {}, &Confirmed::index));
-  const env::Instant now = executor_.now();
-  std::vector<Reader> expired, cancelled;
+template <class Condition>
+void ReadIndex::fail_readers_if(Condition condition, const absl::Status& status) {
+  std::vector<Reader> failed;
   const auto sweep = [&](std::vector<Reader>& readers) {
-    if (std::ranges::none_of(readers,
-                             [now](const Reader& each) { return each.deadline <= now || each.client->gone(); }))
-      return;
+    if (std::ranges::none_of(readers, condition)) return;
     for (Reader& reader : std::exchange(readers, {}))
-      (reader.deadline <= now ? expired : reader.client->gone() ? cancelled : readers).push_back(std::move(reader));
+      (condition(reader) ? failed : readers).push_back(std::move(reader));
   };
   sweep(next_);
   for (Round& round : rounds_) sweep(round.readers);
   for (Confirmed& confirmed : confirmed_) sweep(confirmed.readers);
   std::erase_if(confirmed_, [](const Confirmed& each) { return each.readers.empty(); });
-  if (!expired.empty()) respond(expired, error(EtcdError::timeout));
-  if (!cancelled.empty()) respond(cancelled, error(EtcdError::canceled));
+  if (!failed.empty()) respond(failed, status);
+}
+
+void ReadIndex::drop_abandoned() {
+  INVARIANT(std::ranges::is_sorted(confirmed_, {}, &Confirmed::index));
+  fail_readers_if([now = executor_.now()](const Reader& each) { return each.deadline <= now; },
+                  error(EtcdError::timeout));
+  fail_readers_if([](const Reader& each) { return each.client->gone(); }, error(EtcdError::canceled));
+}
+
+void ReadIndex::refuse_due_readers() {
+  fail_readers_if([now = executor_.now()](const Reader& each) { return each.refuse_at <= now; }, api::try_elsewhere());
 }
 
 void ReadIndex::on_leader_change() {

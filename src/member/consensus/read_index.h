@@ -48,6 +48,7 @@ class ReadIndex {
     ReadDone done;
     env::Instant deadline = kNoDeadline;
     const limits::Requester* client = &limits::kOwnRequest;  // must exist until `done` runs
+    env::Instant refuse_at = kNoDeadline;
     bool waits_for_apply = true;
   };
   // Queues a read for the next round. `reader.done` runs on `reply_on` when the read may proceed or has failed. Any
@@ -63,6 +64,8 @@ class ReadIndex {
   void on_applied();
   // Fails the readers whose deadline has passed or whose client has gone.
   void drop_abandoned();
+  // Fails the readers whose `refuse_at` has come with api::try_elsewhere().
+  void refuse_due_readers();
   bool is_idle() const { return rounds_.empty() && confirmed_.empty(); }
   // Fails all current and future readers with `status`.
   void close(const absl::Status& status);
@@ -81,6 +84,8 @@ class ReadIndex {
   void begin_round();
   void request();
   void on_retry_timer();
+  template <class Condition>
+  void fail_readers_if(Condition condition, const absl::Status& status);
   void fail_oldest_round(const absl::Status& status);
   void confirm_oldest_round(Index index);
   void restart_retry_timer();

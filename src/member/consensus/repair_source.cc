@@ -113,7 +113,8 @@ cluster::LogSummary RepairSource::summarize_log() const {
           .end = parts_.raft.rollback_guard().abstains() ? wal::LogEnd::corrupt : wal::LogEnd::intact,
           .committed = {raft.log().term_or_zero(committed), committed},
           .applied = applied,
-          .voters = {voters.begin(), voters.end()}};
+          .voters = {voters.begin(), voters.end()},
+          .lineage = parts_.raft.rollback_guard().committed_lineage()};
 }
 
 // Runs on the raft executor. Raft's copy of an entry may be the last intact one, and the WAL reaches further back.

@@ -3,6 +3,7 @@
 #include <cmath>
 #include <utility>
 
+#include "api/quota.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -14,7 +15,6 @@ namespace {
 apply::StateMachine::Options machine_options(const cluster::MemberConfig& config, MemberId self) {
   apply::StateMachine::Options options;
   options.self = self;
-  options.quota_backend_bytes = config.quota_backend_bytes;
   options.warning_apply_duration = config.warning_apply_duration;
   options.max_learners = config.max_learners;
   // LEA-02.
@@ -23,12 +23,15 @@ apply::StateMachine::Options machine_options(const cluster::MemberConfig& config
   options.lease.expired_retry_interval = config.request_timeout();
   options.lease.checkpoints = config.lease_checkpoints;
   options.lease_checkpoint_persist = config.lease_checkpoint_persist;
+  const int64_t quota = api::Quota(config.quota_backend_bytes).limit_bytes();
   options.store = {.compaction_batch_limit = config.compaction_batch_limit,
                    .compaction_sleep_interval = config.compaction_sleep_interval,
                    .thresholds = config.thresholds,
                    .response_memory = config.client_memory,
                    .compaction_delay_ms = config.limits.compaction_delay_ms,
                    .index_snapshot_interval = std::chrono::seconds(5),
+                   .database_bytes_max = quota > 0 ? quota : INT64_MAX,
+                   .index_bytes_max = static_cast<int64_t>(config.limits.index_memory.value),
                    .paces_compaction = config.paces_compaction};
   return options;
 }

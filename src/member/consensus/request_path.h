@@ -38,7 +38,8 @@ class Proposer {
   // processInternalRaftRequestOnce: back-pressure, request id, size limit, wait table, proposal, apply. `request` is
   // the serialized request message; its bytes are copied into the raft entry. Fields that older members can't read are
   // removed first. The result's status is etcd's:
-  // too_many_requests, request_too_large, timeout*, canceled, stopped, or what apply returned.
+  // too_many_requests, request_too_large, timeout*, canceled, stopped, or what apply returned. A member that is cut off
+  // responds with api::try_elsewhere().
   virtual void propose(const CallContext& context, api::Command command, std::string_view request,
                        ProposalDone done) = 0;
   // Like propose(), for a Put that is already parsed. The PutView usually shows that no field needs to be removed,
@@ -61,8 +62,11 @@ class LinearizableReader {
   virtual ~LinearizableReader() = default;
   // Returns OK when this member has applied everything that was committed before the call (RD-01..06); otherwise
   // timeout*, leader_changed or stopped. A read whose deadline has passed or whose client has gone fails with timeout
-  // or canceled at the next periodic check.
+  // or canceled at the next periodic check. A member that is cut off responds with api::try_elsewhere().
   virtual void wait_read(const CallContext& context, ReadDone done) = 0;
+  // Like wait_read(), for a request that may write afterwards. Clients don't repeat a write after wait_read()'s errors.
+  // So this waits through a change of leader, and otherwise fails with api::try_elsewhere() or canceled.
+  void wait_before_write(const CallContext& context, ReadDone done);
   // Like wait_read(), but needn't wait for apply once a quorum has confirmed the leader.
   virtual void wait_for_quorum(const CallContext& context, ReadDone done) { wait_read(context, std::move(done)); }
   // Returns true if a linearizable read may begin now, without wait_read(). That is so in a cluster of one member.

@@ -15,6 +15,11 @@ env::Instant waiter_deadline(const CallContext& context, env::Instant timeout) {
   return context.client == &limits::kOwnRequest ? std::min(context.deadline, timeout) : timeout;
 }
 
+// The member's own requests have nowhere else to go.
+env::Instant waiter_refusal(const CallContext& context, env::Instant timeout) {
+  return std::min(context.refuse_at, context.client == &limits::kOwnRequest ? kNoDeadline : timeout);
+}
+
 }  // namespace
 
 RequestProposer::RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, RequestIdGenerator& ids,
@@ -37,15 +42,25 @@ bool RequestProposer::too_far_behind(api::Command command, env::Instant now) {
   return lag_.is_overload(committed, applied, (priority ? 2 : 1) * options_.apply_gap_max, now);
 }
 
+WaitTable::Waiter RequestProposer::make_waiter(const CallContext& context, api::Command command, env::Instant now,
+                                               ProposalDone& done) const {
+  const env::Instant timeout = now + options_.request_timeout;
+  return {.reply_on = context.reply_on,
+          .started = now,
+          .deadline = waiter_deadline(context, timeout),
+          .command = command,
+          .done = std::move(done),
+          .client = context.client,
+          .refuse_at = waiter_refusal(context, timeout)};
+}
+
 // Inlined, so that a proposal without tracing needs no further call.
 template <class Announce>
 [[gnu::always_inline]] inline void RequestProposer::submit_canonical(const CallContext& context, api::Command command,
                                                                      std::string_view request, ProposalDone& done,
                                                                      Announce announce) {
   const env::Instant now = clock_.now();
-  WaitTable::Waiter waiter{
-      context.reply_on, now,           waiter_deadline(context, now + options_.request_timeout), command,
-      std::move(done),  context.client};
+  WaitTable::Waiter waiter = make_waiter(context, command, now, done);
   if (too_far_behind(command, now)) {
     coverage_probe<"consensus.apply_too_far_behind">();
     WaitTable::respond(std::move(waiter), error(EtcdError::too_many_requests));
@@ -90,11 +105,12 @@ void TimedProposer::propose(const CallContext& context, api::Command command, st
 }
 
 void RequestProposer::wait_read(const CallContext& context, ReadDone done) {
-  reads_.add({context.reply_on, std::move(done), context.deadline, context.client});
+  reads_.add({context.reply_on, std::move(done), context.deadline, context.client, context.refuse_at});
 }
 
 void RequestProposer::wait_for_quorum(const CallContext& context, ReadDone done) {
-  reads_.add({context.reply_on, std::move(done), context.deadline, context.client, /*waits_for_apply=*/false});
+  reads_.add({context.reply_on, std::move(done), context.deadline, context.client, context.refuse_at,
+              /*waits_for_apply=*/false});
 }
 
 bool RequestProposer::can_read_now() const { return raft_state_.has_applied_all_acknowledged(); }
@@ -104,8 +120,7 @@ void RequestProposer::propose_conf_change(const CallContext& context, raft::Conf
   change.id = ids_.next();
   metrics_.on_proposed();
   if (options_.auditor != nullptr) options_.auditor->on_proposed(change.id, context);
-  waits_.add(change.id, {context.reply_on, now, waiter_deadline(context, now + options_.request_timeout),
-                         api::Command::conf_change, std::move(done), context.client});
+  waits_.add(change.id, make_waiter(context, api::Command::conf_change, now, done));
   raft_.post_conf_change(change, context.only_as_leader);
 }
 
@@ -116,15 +131,15 @@ constexpr env::Duration kCheckInterval = std::chrono::milliseconds(50);
 constexpr env::Duration kIdleCheckInterval = std::chrono::milliseconds(500);
 }  // namespace
 
-RequestTimeouts::RequestTimeouts(RaftOwner& raft, ReadIndex& reads, WaitTable& waits,
-                                 const PublishedRaftState& raft_state, const Peers& peers, Options options)
+RequestTimeouts::RequestTimeouts(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, PublishedRaftState& raft_state,
+                                 const Peers& peers, Options options)
     : raft_(raft), reads_(reads), waits_(waits), raft_state_(raft_state), peers_(peers), options_(std::move(options)) {}
 
 RequestTimeouts::~RequestTimeouts() { raft_.executor().cancel(timer_); }
 
 void RequestTimeouts::start() {
-  timer_ = raft_.executor().post_periodic(waits_.size() > 0 || !reads_.is_idle() ? kCheckInterval : kIdleCheckInterval,
-                                          [this] { check(); });
+  const bool is_idle = waits_.size() == 0 && reads_.is_idle() && !raft_state_.is_cut_off();
+  timer_ = raft_.executor().post_periodic(is_idle ? kIdleCheckInterval : kCheckInterval, [this] { check(); });
 }
 
 void RequestTimeouts::stop() {
@@ -134,12 +149,29 @@ void RequestTimeouts::stop() {
 
 void RequestTimeouts::check() {
   if (stopped_) return;
-  for (WaitTable::Waiter& waiter : waits_.take_due(raft_.executor().now())) {
+  const env::Instant now = raft_.executor().now();
+  raft_state_.set_cut_off(is_cut_off(now));
+  if (raft_state_.is_cut_off()) {
+    raft_.refuse_queued_proposals(now);
+    reads_.refuse_due_readers();
+  }
+  for (WaitTable::Waiter& waiter : waits_.take_due(now)) {
     const env::Instant started = waiter.started;
     waits_.give_up(std::move(waiter), classify(started));
   }
   reads_.drop_abandoned();
   start();
+}
+
+// During an ordinary election, no other member could serve the requests either.
+bool RequestTimeouts::is_cut_off(env::Instant now) {
+  if (raft_state_.fence() != Fence::none) return true;
+  if (raft_.hears_leader()) {
+    silent_since_.reset();
+    return false;
+  }
+  if (!silent_since_) silent_since_ = now;
+  return now - *silent_since_ >= 2 * options_.election_timeout;
 }
 
 absl::Status RequestTimeouts::classify(env::Instant started) const {

@@ -10,6 +10,7 @@
 #include <array>
 #include <atomic>
 #include <functional>
+#include <optional>
 #include <vector>
 
 #include "api/auditor.h"
@@ -58,6 +59,8 @@ class RequestProposer : public Proposer, public ConfChangeProposer, public Linea
   template <class Announce>
   void submit_canonical(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
                         Announce announce);
+  WaitTable::Waiter make_waiter(const CallContext& context, api::Command command, env::Instant now,
+                                ProposalDone& done) const;
   bool too_far_behind(api::Command command, env::Instant now);
 
   RaftOwner& raft_;
@@ -83,7 +86,8 @@ class TimedProposer final : public Proposer {
 };
 
 // RequestTimeouts fails proposals whose deadline has passed, with the timeout error that fits raft's state (etcd
-// parseProposeCtxErr; PUT-07, PUT-09, PUT-10). Runs on the raft executor.
+// parseProposeCtxErr; PUT-07, PUT-09, PUT-10). It also decides whether the member is cut off, and then sends the
+// clients of reads and of unproposed writes elsewhere (docs/failover.md). Runs on the raft executor.
 class RequestTimeouts {
  public:
   struct Options {
@@ -92,7 +96,7 @@ class RequestTimeouts {
     // Returns the cluster's current voters.
     std::function<std::vector<MemberId>()> voters;
   };
-  RequestTimeouts(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, const PublishedRaftState& raft_state,
+  RequestTimeouts(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, PublishedRaftState& raft_state,
                   const Peers& peers, Options options);
   ~RequestTimeouts();
 
@@ -103,15 +107,17 @@ class RequestTimeouts {
 
  private:
   void check();
+  bool is_cut_off(env::Instant now);
   bool connected_to_quorum_since(env::Instant since) const;
 
   RaftOwner& raft_;
   ReadIndex& reads_;
   WaitTable& waits_;
-  const PublishedRaftState& raft_state_;
+  PublishedRaftState& raft_state_;
   const Peers& peers_;
   const Options options_;
   env::TimerId timer_ = 0;
+  std::optional<env::Instant> silent_since_;  // no check has found a leader since then
   bool stopped_ = false;
 };
 

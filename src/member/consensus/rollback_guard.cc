@@ -1,8 +1,10 @@
 #include "consensus/rollback_guard.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/coverage_probe.h"
+#include "base/mutant.h"
 
 namespace holdfast::consensus {
 
@@ -33,8 +35,10 @@ bool is_election(const raft::Message& m) {
 
 }  // namespace
 
-RollbackGuard::RollbackGuard(const raft::Raft& raft, const raft::Config& config, bool lacks_entries)
+RollbackGuard::RollbackGuard(const raft::Raft& raft, const raft::Config& config, bool lacks_entries,
+                             AppliedLineage applied)
     : raft_(raft),
+      applied_lineage_(std::move(applied)),
       logger_(*config.logger),
       election_ticks_(config.election_tick),
       log_state_(lacks_entries ? LogState::recovering : LogState::unknown) {}
@@ -83,7 +87,27 @@ bool RollbackGuard::is_in_every_quorum() const {
                                      [](const raft::Entry& entry) { return entry.type == raft::EntryType::normal; });
 }
 
+// It ends earlier while a snapshot is being installed.
+membership::Lineage RollbackGuard::lineage_up_to(Index index) const {
+  if (!applied_lineage_ || mutant("server.ignores_lineage")) return {};
+  membership::Lineage lineage = applied_lineage_();
+  if (lineage.end().index >= index) return lineage;
+  if (const auto entries = raft_.log().slice(lineage.end().index + 1, index + 1, raft::kNoLimit); entries.ok())
+    for (const raft::Entry& entry : *entries) lineage.add({entry.term, entry.index}, entry.data.view());
+  return lineage;
+}
+
 void RollbackGuard::annotate(raft::Message& message) const {
+  // A leader probes each follower before it relies on their logs being equal.
+  if (message.type == raft::MessageType::app || message.type == raft::MessageType::snap) {
+    const raft::Progress* const follower = raft_.tracker().progress.find(message.to);
+    if (follower == nullptr || follower->state == raft::ProgressState::replicate || message.term != raft_.term())
+      return;
+    const membership::Lineage lineage = lineage_up_to(raft_.log().last_index());
+    if (lineage.end() == raft_.log().last_id()) message.context = SharedBytes(lineage.encode());
+    return;
+  }
+  if (is_vote_request(message) && message.context.empty()) message.context = SharedBytes(committed_lineage().encode());
   const bool is_periodic_heartbeat = message.type == raft::MessageType::heartbeat && message.context.empty();
   if (!is_periodic_heartbeat && !is_election(message)) return;
   message.reject_hint = acknowledged_by(message.to);
@@ -126,7 +150,13 @@ void RollbackGuard::on_stranger(MemberId id, std::string_view action) {
       raft_.id().value, id.value, action);
 }
 
-// A leader has all committed entries (Raft paper 5.4), and the terms in a log never decrease.
+bool RollbackGuard::contradicts_lineage(const raft::Message& m) const {
+  const membership::Lineage sender = membership::Lineage::decode(m.context.view());
+  return !sender.empty() &&
+         (sender.diverges_from(committed_lineage()) || sender.reuses_term_of(lineage_up_to(raft_.log().last_index())));
+}
+
+// For leaders without a lineage. A leader has all committed entries (Raft paper 5.4), and the terms in a log never decrease.
 bool RollbackGuard::contradicts_log(raft::EntryId entry) const {
   const auto& log = raft_.log();
   const Term committed_term = log.term_or_zero(log.committed());
@@ -145,7 +175,7 @@ std::string_view RollbackGuard::check_history(const raft::Message& m) {
     for (auto next = m.entries.begin();
          next != m.entries.end() && entry.index < log.committed() && !contradicts_log(entry); ++next)
       entry = {next->term, next->index};
-    if (contradicts_log(entry))
+    if (contradicts_log(entry) || contradicts_lineage(m))
       contradictor_ = {m.from, m.term};
     else if (contradictor_.id && entry.index >= log.committed() && log.term_or_zero(entry.index) == entry.term)
       contradictor_ = {};
@@ -186,6 +216,8 @@ std::string_view RollbackGuard::check(const raft::Message& m) {
   if (m.type == raft::MessageType::pre_vote_resp && m.vote == m.from)
     return "its sender lacks entries that it has acknowledged, as after a rollback of its disk, and doesn't vote";
   if (const std::string_view reason = check_history(m); !reason.empty()) return reason;
+  if (is_vote_request(m) && contradicts_lineage(m))
+    return "its sender has another history than this member, as after a rollback of disks (docs/volumes.md)";
   const bool is_heartbeat = m.type == raft::MessageType::heartbeat && m.term >= raft_.term();
   if (raft_.state() == raft::StateType::leader) {
     log_state_ = LogState::confirmed;

@@ -3,6 +3,8 @@
 // elections. Pure, and not thread-safe.
 //
 // It adds these fields to messages, which etcd ignores:
+//   snapshot, and append while probing     context: the lineage of the leader's log
+//   vote request, except for a transfer    context: the lineage of the candidate's committed entries
 //   heartbeat, vote request and response   reject_hint: the committed index that the receiver has acknowledged
 //   heartbeat                              vote: each member in turn; index: what that member has acknowledged
 //   vote request                           vote = to: the candidate is part of every quorum
@@ -10,11 +12,13 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <set>
 #include <string_view>
 
 #include "consensus/member_info.h"
+#include "membership/lineage.h"
 #include "raft/raft.h"
 
 namespace holdfast::consensus {
@@ -23,10 +27,12 @@ inline bool is_vote_request(const raft::Message& message) {
   return message.type == raft::MessageType::vote || message.type == raft::MessageType::pre_vote;
 }
 
+using AppliedLineage = std::function<membership::Lineage()>;
+
 class RollbackGuard {
  public:
   // `raft` must outlive this object. `lacks_entries` is the value that lacks_entries() had before the restart.
-  RollbackGuard(const raft::Raft& raft, const raft::Config& config, bool lacks_entries);
+  RollbackGuard(const raft::Raft& raft, const raft::Config& config, bool lacks_entries, AppliedLineage applied);
 
   void tick();
   // Examines a well-formed message. Returns why raft must not process it, or an empty string.
@@ -40,6 +46,7 @@ class RollbackGuard {
   // Returns a message that tells `peer` of Fence::lost_entries, so that it reports that too.
   raft::Message loss_notice(MemberId peer) const;
 
+  membership::Lineage committed_lineage() const { return lineage_up_to(raft_.log().committed()); }
   Fence fence() const;
   // True while the member must not campaign.
   bool abstains() const { return lacks_entries() || is_short_of_claim() || fence() != Fence::none; }
@@ -59,6 +66,8 @@ class RollbackGuard {
   // The first leader has term 2, so only a restore creates a snapshot of term 1.
   bool is_just_restored() const { return raft_.term() == Term(1) && raft_.log().first_index() > Index(1); }
   bool is_in_every_quorum() const;
+  membership::Lineage lineage_up_to(Index index) const;
+  bool contradicts_lineage(const raft::Message& message) const;
   bool contradicts_log(raft::EntryId entry) const;
   std::string_view check_history(const raft::Message& message);
   std::string_view check_heartbeat(const raft::Message& heartbeat);
@@ -66,6 +75,7 @@ class RollbackGuard {
   Index acknowledged_by(MemberId member) const;
 
   const raft::Raft& raft_;
+  const AppliedLineage applied_lineage_;  // may be empty
   raft::TextLogger& logger_;
   const int64_t election_ticks_;
   uint64_t ticks_ = 0;

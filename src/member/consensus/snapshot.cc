@@ -19,6 +19,7 @@
 #include "consensus/log_writer.h"
 #include "consensus/raft_owner.h"
 #include "consensus/replicated_state.h"
+#include "datadir/kept_databases.h"
 #include "datadir/snapshot_import.h"
 #include "fmt/format.h"
 #include "membership/v2_store.h"
@@ -234,8 +235,14 @@ void SnapshotSender::request(raft::Message message) {
 void SnapshotSender::send(raft::Message message) {
   if (stopped_) return;
   const MemberId to = message.to;
+  // An etcd member would resume such a compaction, and lose the key (KV-30).
+  mvcc::Store& store = *parts_.machine.store();
+  const bool must_compact = store.is_compacting() &&
+                            parts_.machine.releases().may_have_etcd(*parts_.machine.cluster()) &&
+                            store.recreates_key_at(store.compacted_revision());
+  if (must_compact) store.expedite_compactions(mvcc::CompactionUrgency::urgent);
   if (const auto refusal = refusals_.find(to);
-      refusal != refusals_.end() && parts_.apply.now() < refusal->second.retry_at) {
+      must_compact || (refusal != refusals_.end() && parts_.apply.now() < refusal->second.retry_at)) {
     // Raft repeats its request at the first heartbeat after the failure.
     parts_.apply.post_after(std::chrono::seconds(1), [this, to] {
       if (!stopped_) fail(to);
@@ -304,6 +311,7 @@ struct SnapshotInstaller::Job {
   Task done;
   std::unique_ptr<backend::Engine> successor;
   std::unique_ptr<env::File> old_file;  // of `current`; may be null
+  membership::Lineage lineage;          // of `current`
 };
 
 SnapshotInstaller::SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path)
@@ -320,8 +328,14 @@ void SnapshotInstaller::install(const raft::Snapshot& snapshot, Task done) {
                                         {"incoming-leader-snapshot-term", snapshot.metadata.term}});
   // Shared by the steps, which run on three executors one after the other.
   auto job = std::make_shared<Job>();
-  *job = {parts_.state.backend, snapshot, snap_dir_ + "/" + wal::database_file_name(snapshot.metadata.index),
-          std::move(done), nullptr};
+  *job = {parts_.state.backend,
+          snapshot,
+          snap_dir_ + "/" + wal::database_file_name(snapshot.metadata.index),
+          std::move(done),
+          nullptr,
+          nullptr,
+          parts_.state.machine->lineage()};
+  job->current->force_commit({});  // in case it is kept
   parts_.background.post([this, job = std::move(job)]() mutable { build(std::move(job)); });
 }
 
@@ -358,6 +372,9 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
     return;
   }
   if (failed(imported, *job)) return;
+  if (!datadir::lineage_of(*job->successor).contains(job->lineage))
+    datadir::keep_database(parts_.files, parts_.log, backend_path_, job->lineage.end().index,
+                           static_cast<uint64_t>(job->current->size()));
   job->current->release_pages();
   job->old_file = parts_.files.open(backend_path_, env::OpenMode::read_write).value_or(nullptr);
   replace_engine(std::move(job));

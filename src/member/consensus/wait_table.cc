@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "api/failover.h"
 #include "base/check.h"
 #include "base/errors.h"
 
@@ -99,16 +100,26 @@ limits::ClientId WaitTable::client_of(uint64_t id) const {
   return it == waiters_.end() ? limits::ClientId() : it->second.client->client_id();
 }
 
-void WaitTable::drop_if_abandoned(uint64_t id) {
+template <class Condition>
+bool WaitTable::give_up_if(uint64_t id, Condition condition, absl::Status (*status)()) {
   Waiter waiter;
   {
     MutexLock lock(mutex_);
     const auto it = waiters_.find(id);
-    if (it == waiters_.end() || !it->second.client->gone()) return;
+    if (it == waiters_.end() || !condition(it->second)) return false;
     waiter = std::move(it->second);
     waiters_.erase(it);
   }
-  give_up(std::move(waiter), error(EtcdError::canceled));
+  give_up(std::move(waiter), status());
+  return true;
+}
+
+void WaitTable::drop_if_abandoned(uint64_t id) {
+  give_up_if(id, [](const Waiter& waiter) { return waiter.client->gone(); }, [] { return error(EtcdError::canceled); });
+}
+
+bool WaitTable::refuse_if_due(uint64_t id, env::Instant now) {
+  return give_up_if(id, [now](const Waiter& waiter) { return waiter.refuse_at <= now; }, api::try_elsewhere);
 }
 
 bool WaitTable::trigger(uint64_t id, std::unique_ptr<apply::Result> result) {

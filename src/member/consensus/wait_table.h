@@ -114,6 +114,7 @@ class WaitTable {
     api::Command command;
     ProposalDone done;
     const limits::Requester* client = &limits::kOwnRequest;  // must exist until `done` runs
+    env::Instant refuse_at = kNoDeadline;
   };
 
   struct Completion {
@@ -133,6 +134,9 @@ class WaitTable {
   bool take_remote_entries() { return has_remote_entries_.exchange(false, std::memory_order_relaxed); }
   // Fails the waiter with `canceled` if its client has gone. Only for a proposal that isn't in Raft's log.
   void drop_if_abandoned(uint64_t id);
+  // Fails the waiter with api::try_elsewhere() if its `refuse_at` has come. If this returns true, the proposal must
+  // never reach Raft's log.
+  bool refuse_if_due(uint64_t id, env::Instant now);
   // Passes the result to the waiter. Returns false if there is none.
   bool trigger(uint64_t id, std::unique_ptr<apply::Result> result);
   bool fail(uint64_t id, absl::Status status);
@@ -160,6 +164,8 @@ class WaitTable {
     uint64_t id;
     bool operator>(const Due& other) const { return deadline > other.deadline; }
   };
+  template <class Condition>
+  bool give_up_if(uint64_t id, Condition condition, absl::Status (*status)());
   void drop_finished_locked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void count(const Waiter& waiter, bool success, RequestMetrics::Outcome outcome);
 

@@ -46,7 +46,6 @@ class AttachedFiles final : public env::FileSystem {
   absl::StatusOr<bool> exists(const std::string& path) override { return files_.exists(path); }
   absl::StatusOr<bool> is_directory(const std::string& path) override { return files_.is_directory(path); }
   absl::StatusOr<env::DiskSpace> disk_space(const std::string& path) override { return files_.disk_space(path); }
-  std::string boot_id() const override { return files_.boot_id(); }
 
  private:
   absl::Status check_attached(const std::string& path) const;

@@ -84,8 +84,7 @@ wal::WalOptions wal_options(env::FileSystem& files, const cluster::MemberConfig&
           .fsync = config.unsafe_no_fsync ? wal::Fsync::unsafe_no : wal::Fsync::yes,
           .buffered_bytes_max = config.thresholds.wal_buffered_bytes,
           .witness_path = config.witness_path(),
-          .before_first_write = store_format,
-          .keeps_torn_tail = config.keeps_torn_tail};
+          .before_first_write = store_format};
 }
 
 absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const cluster::MemberConfig& config) {

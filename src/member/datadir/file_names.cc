@@ -9,13 +9,30 @@ namespace holdfast::datadir {
 namespace {
 
 // In these patterns, '#' stands for 16 hexadecimal digits, and '*' for one or more.
-constexpr std::string_view kMemberFiles[] = {
-    "#-#.wal",         "#-#.wal.tmp",      "0.tmp",     "1.tmp",   // WAL segments (wal/segments.h)
-    "#-#.snap",        "#.snap.db",        "tmp*",      "tmp#-*",  // snapshots and their downloads (wal/snap_file.h)
-    "db.damaged",      "#-#.wal.replaced",                         // what a repair has replaced
-    "db.tmp-holdfast", "doctor.tmp",       ".touch",               // temporary files of the tools and of startup
-    "tokens",          "format-*",         "cluster-*", "wal-witness", "scrub",
-    "last-start",      "last-start.tmp",   "backup",    "backup.tmp",  "compaction"};
+constexpr std::string_view kMemberFiles[] = {"#-#.wal",
+                                             "#-#.wal.tmp",
+                                             "0.tmp",
+                                             "1.tmp",  // WAL segments (wal/segments.h)
+                                             "#-#.snap",
+                                             "#.snap.db",
+                                             "tmp*",
+                                             "tmp#-*",  // snapshots and their downloads (wal/snap_file.h)
+                                             "db.damaged",
+                                             "#-#.wal.replaced",
+                                             "db.before-snapshot-#",  // what a repair or a snapshot has replaced
+                                             "db.tmp-holdfast",
+                                             "doctor.tmp",
+                                             ".touch",  // temporary files of the tools and of startup
+                                             "tokens",
+                                             "format-*",
+                                             "cluster-*",
+                                             "wal-witness",
+                                             "scrub",
+                                             "last-start",
+                                             "last-start.tmp",
+                                             "backup",
+                                             "backup.tmp",
+                                             "compaction"};
 constexpr std::string_view kPreservedFiles[] = {
     "db.etcd-#", "db.empty", "holdfast.lmdb", "holdfast.lmdb.kept-#", "#-#.wal.broken", "#-#.snap.broken", kNextIdFile};
 // LMDB files. Each comes with these suffixes (backend/lmdb/lmdb_engine.h).

@@ -79,6 +79,27 @@ raft::EntryId last_applied_of(backend::Engine& engine) {
   return {Term(progress.term), Index(progress.index)};
 }
 
+membership::Lineage lineage_of(backend::Engine& engine) {
+  const raft::EntryId applied = last_applied_of(engine);
+  const auto state = engine.make_reader();
+  state->begin();
+  std::string_view stored;
+  if (!state->get(backend::Bucket::meta, backend::kLineageKey, stored)) stored = {};
+  membership::Lineage lineage = membership::Lineage::of_state(stored, applied);
+  state->end();
+  return lineage;
+}
+
+membership::Lineage lineage_of(backend::DatabaseFile& database) {
+  const auto get = [&](std::string_view key) {
+    return database.get(backend::Bucket::meta, key).value_or(std::nullopt).value_or("");
+  };
+  const std::string index = get(backend::kConsistentIndexKey), term = get(backend::kTermKey);
+  if (index.size() != sizeof(uint64_t) || term.size() != sizeof(uint64_t)) return {};
+  return membership::Lineage::of_state(get(backend::kLineageKey),
+                                       {Term(wire::read_be64(term.data())), Index(wire::read_be64(index.data()))});
+}
+
 Index consistent_index_of(backend::Engine& engine) { return Index(progress_of(engine).index); }
 
 absl::Status check_space_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes) {

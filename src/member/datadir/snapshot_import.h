@@ -16,6 +16,7 @@
 #include "base/thresholds.h"
 #include "cluster/member_config.h"
 #include "env/file_system.h"
+#include "membership/lineage.h"
 #include "raft/raftpb.h"
 
 namespace holdfast::datadir {
@@ -45,6 +46,9 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
 // Returns the consistent index that the backend has stored; 0 if there is none.
 Index consistent_index_of(backend::Engine& engine);
 raft::EntryId last_applied_of(backend::Engine& engine);  // the same with its term
+membership::Lineage lineage_of(backend::Engine& engine);
+// The result is empty if the records are unreadable.
+membership::Lineage lineage_of(backend::DatabaseFile& database);
 
 // Repairs the backend at startup if a crash came after a snapshot was received and before its backend was in place
 // (SNP-04, TRP-54; etcd RecoverSnapshotBackend). If `engine` is behind the WAL's snapshot and the received file exists,

@@ -11,6 +11,8 @@
 
 namespace holdfast::server {
 
+constexpr size_t kSafeRequestBytes = 8 << 20;  // the smallest member can apply them
+
 void recheck(consensus::LinearizableReader& reader, const auth::Permissions& permissions,
              const api::CallContext& context, absl::Status first, UniqueFunction<absl::Status()> check,
              UniqueFunction<void(absl::Status)> done) {
@@ -18,14 +20,15 @@ void recheck(consensus::LinearizableReader& reader, const auth::Permissions& per
       !permissions.require_user(context.caller).ok())
     return context.reply_on->post(
         [first = std::move(first), done = std::move(done)]() mutable { done(std::move(first)); });
-  reader.wait_read(context, [check = std::move(check), done = std::move(done)](absl::Status status) mutable {
+  reader.wait_before_write(context, [check = std::move(check), done = std::move(done)](absl::Status status) mutable {
     done(status.ok() ? check() : std::move(status));
   });
 }
 
 void Admission::propose_put(const api::CallContext& context, const api::PutView& request,
                             consensus::ProposalDone done) {
-  if (!parts_.auth.allows_put(context.caller, request.key) || parts_.mixed_cluster.is_needed())
+  if (!parts_.auth.allows_put(context.caller, request.key) || request.bytes.size() > kSafeRequestBytes ||
+      parts_.mixed_cluster.is_needed())
     return propose(context, api::Command::put, request.bytes, std::move(done));
   parts_.proposer.propose_put(context, request, std::move(done));
 }
@@ -49,6 +52,8 @@ MixedClusterCheck::Verdict Admission::check(const auth::Caller& caller, api::Com
                                             std::string_view request) const {
   absl::Status status = parts_.auth.check(caller, command, request);
   if (!status.ok()) return {std::move(status)};
+  if (request.size() > kSafeRequestBytes && request.size() > parts_.member.peer_limits().client_memory)
+    return {error(EtcdError::request_too_large)};
   MixedClusterCheck::Verdict verdict;
   if (parts_.mixed_cluster.is_needed()) verdict = parts_.mixed_cluster.check(caller, command, request);
   if (!verdict.status.ok()) return verdict;

@@ -10,8 +10,7 @@ namespace holdfast::server {
 
 absl::Status AuthPrecheck::check_caller(const auth::Caller& caller, api::Command command,
                                         std::string_view request) const {
-  // The only alarm that gets here is the member's own, when a request finds the quota exceeded.
-  if (!auth_.enabled() || command == api::Command::alarm) return absl::OkStatus();
+  if (!auth_.enabled()) return absl::OkStatus();
   if (absl::Status status = auth_.require_user(caller); !status.ok()) {
     if (command == api::Command::auth_status) return error(EtcdError::user_empty);  // see Admission
     // AUT-18: the error depends on the check that apply would make.

@@ -32,8 +32,8 @@ class AuthPrecheck {
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
 
  private:
-  // A request can need 30 times its size in the key index, whose limit is at least 1 MiB. A larger request than this
-  // may therefore be refused even if the index is half empty.
+  // A request can need 30 times its size in the key index. A larger request than this may therefore be refused even
+  // with ample room.
   static constexpr size_t kUncheckedBytesMax = 8 << 10;
 
   bool checks_permissions(size_t bytes) const { return checks_permissions_ || bytes > kUncheckedBytesMax; }

@@ -30,7 +30,7 @@ void Authenticator::log_in(const consensus::CallContext& context, Login login, L
   constexpr size_t kRequestBytesMax = 128 << 10;
   if (context.client->request_bytes() > kRequestBytesMax)
     return refuse(std::move(attempt), error(EtcdError::auth_failed));
-  parts_.reader.wait_read(context, [this, attempt = std::move(attempt)](absl::Status status) mutable {
+  parts_.reader.wait_before_write(context, [this, attempt = std::move(attempt)](absl::Status status) mutable {
     if (!status.ok()) return attempt->done(std::move(status));
     check(std::move(attempt));
   });
@@ -108,7 +108,9 @@ absl::StatusOr<auth::Caller> Authenticator::identify(const Credentials& credenti
   const uint64_t revision = parts_.users.revision();
   if (credentials.token) {
     auto caller = parts_.tokens.identify(*credentials.token, revision);
-    if (!caller) return error(EtcdError::invalid_auth_token);
+    // Checked here, because a JSON Web Token of root manages users at any revision, as in etcd.
+    if (!caller || auth::epoch_of(caller->revision) != auth::epoch_of(revision))
+      return error(EtcdError::invalid_auth_token);
     return *std::move(caller);
   }
   if (credentials.certificate) return auth::Caller{std::string(*credentials.certificate), revision, true};

@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -65,6 +66,11 @@ class Authenticator {
   // Returns true if the token refers to a login whose Raft log entry this member hasn't applied yet. identify() may
   // accept the token once the member has caught up.
   bool is_early(std::string_view token) const { return parts_.tokens.entry_of(token) > parts_.member.applied().value; }
+  // Waits until this member has applied every login that has returned a token so far. A token that is still early then
+  // is from another history, such as that before a restore. Errors: those of wait_before_write().
+  void await_logins(const consensus::CallContext& context, consensus::ReadDone done) const {
+    parts_.reader.wait_before_write(context, std::move(done));
+  }
 
  private:
   struct Attempt {

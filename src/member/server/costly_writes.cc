@@ -150,7 +150,7 @@ absl::Status CostlyWrites::check_alarm_and_permission(const Write& write) const 
 
 void CostlyWrites::check_cost(const WritePtr& write) {
   write->overlaps = api::find_overlaps(*write->txn, flat_reads_);
-  if (write->copies <= unweighed_copies(copied_bytes_, flat_copies_) && write->overlaps.empty() &&
+  if (write->copies <= unweighed_copies(copied_bytes(), flat_copies_) && write->overlaps.empty() &&
       count_value_compares(*write->txn) <= flat_copies_ && has_valid_values_in_memory(*write->txn))
     return wait_for_turn(write);
   parts_.readers.run(
@@ -167,19 +167,20 @@ uint64_t CostlyWrites::weigh_values(const Write& write, mvcc::Store& store) cons
   mvcc::ReadTxn read = store.read();
   read.leave_out_of_metrics();
   uint64_t total = 0;
+  const uint64_t limit = copied_bytes().value;
   limits::StopToken stop(limits::kOwnRequest);  // a client that is held back must not weigh less
   const auto weigh = [&](std::string_view key, std::string_view end) {
     uint64_t bytes = 0;
     (void)read.visit(key, end, {.stop = &stop}, [&](const mvcc::KeyValueView& pair) {
       bytes += end.empty() ? pair.value.size() : pair.encoded.size();
-      if (total + bytes > copied_bytes_.value || write.client.gone()) stop.stop();
+      if (total + bytes > limit || write.client.gone()) stop.stop();
     });
     return bytes;
   };
   if (count_value_compares(*write.txn) > flat_copies_)
     visit_value_compares(*write.txn,
                          [&](const pb::Compare& compare) { total += weigh(compare.key(), compare.range_end()); });
-  if (write.copies <= unweighed_copies(copied_bytes_, flat_copies_)) return total;
+  if (write.copies <= unweighed_copies(copied_bytes(), flat_copies_)) return total;
   const uint64_t compared = total;
   absl::flat_hash_map<std::string_view, uint64_t> sizes;  // both branches may put a key
   const uint64_t copied = api::weigh_value_copies(*write.txn, [&](std::string_view key) {
@@ -196,7 +197,7 @@ absl::Status CostlyWrites::measure(const Write& write) const {
   uint64_t repeated = 0;
   for (const api::Overlap& overlap : write.overlaps)
     repeated += overlap.surplus * (overlap.puts + store->count_index_keys(overlap.key, overlap.end));
-  if (!repeated_keys_.allows(repeated) || !copied_bytes_.allows(weigh_values(write, *store)))
+  if (!repeated_keys_.allows(repeated) || !copied_bytes().allows(weigh_values(write, *store)))
     return error(EtcdError::too_many_ops);
   if (write.client.gone()) return error(EtcdError::canceled);  // its weight may be incomplete
   limits::StopToken stop(limits::kOwnRequest, kReaderSteps);

@@ -60,6 +60,7 @@ class CostlyWrites {
   struct Write;
   using WritePtr = std::shared_ptr<Write>;  // shared by the tasks of its steps
 
+  limits::Limit copied_bytes() const { return copied_bytes_.at_most(parts_.member.peer_limits().txn_copied_bytes); }
   bool is_refused_by_alarm(const etcdserverpb::TxnRequest& txn) const;
   absl::Status read_needed_values(const etcdserverpb::TxnRequest& txn, limits::StopToken& stop) const;
   bool has_valid_values_in_memory(const etcdserverpb::TxnRequest& txn) const;

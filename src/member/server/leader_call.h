@@ -10,6 +10,8 @@
 #include <utility>
 
 #include "absl/status/statusor.h"
+#include "api/call.h"
+#include "api/failover.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/task.h"
@@ -30,6 +32,8 @@ struct LeaderCall {
   // Runs the retries and the callbacks.
   env::Executor& executor;
   env::Instant deadline;
+  // As in CallContext. Only for a request that may safely run twice, because an earlier attempt may have arrived.
+  env::Instant refuse_at = api::kNoDeadline;
   // While there is no leader, the call looks for one at this interval, but at least once a second.
   env::Duration election_timeout;
   // Called before each request. An error ends the call. May be empty.
@@ -43,7 +47,8 @@ struct LeaderCall {
   // yet, it returns false, and is called again after a pause.
   std::function<bool(Done& done)> serve_here;
 
-  // Errors besides those of the leader: no_leader, timeout and canceled. `done` may run inside the call.
+  // Errors besides those of the leader: no_leader, timeout, canceled and api::try_elsewhere(). `done` may run
+  // inside the call.
   void run(Done done) && {
     next(std::make_shared<Running>(Running{std::move(*this), std::move(done)}));  // shared by the consecutive steps
   }
@@ -71,7 +76,11 @@ struct LeaderCall {
     const membership::MemberRecord* leader = cluster->find(call.member.leader());
     if (now >= call.deadline) return running->done(error(leader ? EtcdError::timeout : EtcdError::no_leader));
     if (call.client.gone()) return running->done(error(EtcdError::canceled));
-    if (!leader) return again_after(std::min({call.election_timeout, kLeaderPollMax, call.deadline - now}));
+    if (now >= call.refuse_at && call.member.is_cut_off()) return running->done(api::try_elsewhere());
+    if (!leader) {
+      const env::Instant due = now < call.refuse_at ? std::min(call.refuse_at, call.deadline) : call.deadline;
+      return again_after(std::min({call.election_timeout, kLeaderPollMax, due - now}));
+    }
     if (leader->peer_urls.empty()) return running->done(error(EtcdError::no_leader));
     if (leader->id == call.member.member_id()) {
       if (!call.serve_here(running->done)) again_after(std::min(running->backoff.next(now), call.deadline - now));

@@ -155,6 +155,7 @@ void LeaseRequests::forward(RenewalRef renewal) {
       .client = *request->context.client,
       .executor = executor,
       .deadline = deadline,
+      .refuse_at = request->context.refuse_at,
       .election_timeout = options_.election_timeout,
       .check = [this, request] { return check_renew(request->context.caller, request->id); },
       .send_request =
@@ -274,6 +275,7 @@ void LeaseRequests::forward(LookupRef lookup) {
       .client = *request->context.client,
       .executor = executor,
       .deadline = deadline,
+      .refuse_at = request->context.refuse_at,
       .election_timeout = options_.election_timeout,
       .send_request =
           [this, request](const std::string& url, env::Duration timeout, InfoDone done) {

@@ -5,6 +5,7 @@
 
 #include "api/checks.h"
 #include "api/go_protobuf.h"
+#include "api/quota.h"
 #include "apply/commands.h"
 #include "base/errors.h"
 #include "fmt/format.h"

@@ -1,9 +1,7 @@
 #include "server/v3_server.h"
 
 #include "api/checks.h"
-#include "apply/alarm_store.h"
 #include "apply/serialize.h"
-#include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "google/protobuf/descriptor.h"
 #include "google/protobuf/message.h"
@@ -36,9 +34,7 @@ V3Server::V3Server(Parts parts, Options options)
           [this](int64_t, env::Executor& reply_on, auto done) { start_defragmentation(reply_on, std::move(done)); }),
       opened_snapshots_([this](int64_t, env::Executor& reply_on, auto done) {
         parts_.operations.open_snapshot(reply_on, std::move(done));
-      }) {
-  metrics_->quota_bytes.set(static_cast<double>(quota_.limit_bytes()));
-}
+      }) {}
 
 V3Server::~V3Server() = default;
 
@@ -70,34 +66,11 @@ absl::Status V3Server::may_watch(const auth::Caller& who, std::string_view key, 
   return parts_.permissions.may_range(who, key, end);
 }
 
-// --- quota ---
-
-void V3Server::refuse_with_no_space(const api::CallContext& context, consensus::ProposalDone done) {
-  const MemberId self = parts_.member.member_id();
-  for (const apply::Alarm& alarm : parts_.member.alarms())
-    if (alarm.member == self && alarm.type == apply::AlarmType::nospace) return fail(done, error(EtcdError::no_space));
-  coverage_probe<"server.quota_exceeded_before_proposal">();
-  pb::AlarmRequest raise;
-  raise.set_memberid(self.value);
-  raise.set_action(pb::AlarmRequest::ACTIVATE);
-  raise.set_alarm(pb::NOSPACE);
-  parts_.proposer.propose({.reply_on = context.reply_on, .deadline = context.deadline, .client = context.client},
-                          api::Command::alarm, apply::serialize_small(raise),
-                          [this, done = std::move(done)](std::unique_ptr<apply::Result> raised) mutable {
-                            if (raised->status.ok())
-                              parts_.log.audited(Audited::alarm, LogLevel::warn,
-                                                 "a request exceeded the backend quota; raised the NOSPACE alarm");
-                            // Return no_space even if the alarm couldn't be raised.
-                            fail(done, error(EtcdError::no_space));
-                          });
-}
-
 // --- writes ---
 
 void V3Server::put(const api::CallContext& context, const api::PutView& request, api::ResponseDone&& on_response) {
   consensus::ProposalDone done =
       request.prev_kv ? respond_large<pb::PutResponse>(std::move(on_response)) : respond_to_put(std::move(on_response));
-  if (!has_capacity(api::put_cost(request.key, request.value))) return refuse_with_no_space(context, std::move(done));
   if (absl::Status status = api::check_put_request(request); !status.ok()) return fail(done, std::move(status));
   if (request.ignore_value || request.ignore_lease || member().lacks_space())
     return costly_writes_.propose_put(context, request, std::move(done));

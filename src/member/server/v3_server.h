@@ -1,9 +1,6 @@
 // V3Server implements etcd's services (api/services.h) for one member: it checks each request, passes it to consensus
 // or to the part that executes it, and encodes the response with its header (etcd v3_server.go with the checks of
-// v3rpc/key.go and quota.go).
-//
-// Put, Txn and LeaseGrant check the quota first, then the request's fields, and then propose (GEN-15). If the quota is
-// exceeded, the member raises the NOSPACE alarm before it returns no_space.
+// v3rpc/key.go).
 //
 // Thread-safe: several I/O threads call it at once, and it has no mutable state except counters.
 #pragma once
@@ -194,11 +191,9 @@ class V3Server final : public api::Kv,
 
   absl::Status check_auth_size(api::Command command, size_t request_bytes) const;
 
-  bool has_capacity(int64_t cost_bytes) const { return quota_.has_capacity(parts_.member.quota_size(), cost_bytes); }
   absl::Status authorize(api::RouteRef route, const api::CallContext& context) const;
   void list_alarms_locally(const api::CallContext& context, const etcdserverpb::AlarmRequest& request, api::Done done);
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
-  void refuse_with_no_space(const api::CallContext& context, consensus::ProposalDone done);
 
   const Parts parts_;
   const Options options_;

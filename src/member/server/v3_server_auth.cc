@@ -35,7 +35,8 @@ absl::Status V3Server::check_auth_size(api::Command command, size_t request_byte
                     command == auth_role_grant_permission;
   if (!adds) return absl::OkStatus();
   if (request_bytes > kRequestBytesMax) return error(EtcdError::request_too_large);
-  if (options_.limits.auth_memory.allows(parts_.permissions.memory_bytes())) return absl::OkStatus();
+  if (options_.limits.auth_memory.at_most(member().peer_limits().auth_memory).allows(parts_.permissions.memory_bytes()))
+    return absl::OkStatus();
   return absl::ResourceExhaustedError("etcdserver: too many users, roles and permissions");
 }
 

@@ -44,7 +44,6 @@ absl::StatusOr<std::string> encode_time_to_live(std::string response, LeaseId id
 
 void V3Server::grant(const api::CallContext& context, const pb::LeaseGrantRequest& request, std::string_view bytes,
                      api::Done done) {
-  if (!has_capacity(api::kLeaseCostBytes)) return refuse_with_no_space(context, respond(std::move(done)));
   // Admission refuses an unknown user, but only when it is sure that this member doesn't lag.
   if (absl::Status status = parts_.permissions.require_user(context.caller); is(status, EtcdError::user_empty))
     return done(std::move(status));

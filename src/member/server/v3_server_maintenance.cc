@@ -51,7 +51,7 @@ class OpenedSnapshot final : public api::DatabaseSnapshot {
     const std::vector<apply::Alarm> alarms = member_.alarms();
     const bool no_space = std::ranges::count(alarms, apply::Alarm{member_.member_id(), apply::AlarmType::nospace}) != 0;
     const bool is_short =
-        no_space || member_.disk_full() || !quota_.has_capacity(size, 1) || size - size_at_start_ > kGrowthMax;
+        no_space || member_.disk_full() || quota_.is_reached_by(size) || size - size_at_start_ > kGrowthMax;
     // The installation may be waiting for the disk space or the address space of a database that was replaced earlier.
     return is_short || member_.installs_snapshot() ? Pressure::short_of_space : Pressure::none;
   }

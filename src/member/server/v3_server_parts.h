@@ -43,14 +43,12 @@ struct V3Server::Metrics {
         read_only_txn{request(metrics, "ReadonlyTxn", "true"), request(metrics, "ReadonlyTxn", "false")},
         store_range{store(metrics, "true"), store(metrics, "false")},
         slow(metrics.counter("etcd_server_slow_apply_total",
-                             "The total number of slow apply requests (likely overloaded from slow disk).")),
-        quota_bytes(metrics.gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")) {}
+                             "The total number of slow apply requests (likely overloaded from slow disk).")) {}
 
   Durations range;
   Durations read_only_txn;
   Durations store_range;  // time of one range on the store, without the read index
   env::Counter& slow;
-  env::Gauge& quota_bytes;
 
  private:
   static env::Histogram& request(env::Metrics& metrics, const char* type, const char* success) {

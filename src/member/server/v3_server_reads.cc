@@ -259,7 +259,6 @@ void V3Server::range_stream(const api::CallContext& context, const api::RangeVie
 void V3Server::txn(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> request, std::string_view bytes,
                    const limits::Requester& client, api::ResponseDone&& on_response) {
   consensus::ProposalDone done = respond_large<pb::TxnResponse>(std::move(on_response));
-  if (!has_capacity(api::cost(*request))) return refuse_with_no_space(context, std::move(done));
   if (absl::Status status = api::check_txn_request(*request, options_.max_txn_ops); !status.ok())
     return fail(done, std::move(status));
   if (absl::Status status = api::check_txn_meaning(*request); !status.ok()) return fail(done, std::move(status));

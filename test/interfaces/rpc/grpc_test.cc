@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <openssl/sha.h>
 
+#include "api/failover.h"
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -249,6 +250,79 @@ TEST_F(GrpcTest, RequireLeader) {  // GEN-09
   auto stream = rpc.read<::grpc::health::v1::HealthCheckResponse>(
       "/grpc.health.v1.Health/Watch", ::grpc::health::v1::HealthCheckRequest(), &stream_context);
   EXPECT_EQ(stream->Finish().error_message(), "etcdserver: no leader");
+}
+
+TEST_F(GrpcTest, OnlyClientsThatRetryAreRefusedEarly) {
+  const auto context_of_read = [&](bool names_version, bool has_deadline) {
+    ::grpc::ClientContext context;
+    if (names_version) context.AddMetadata("client-api-version", "3.7");
+    if (has_deadline) context.set_deadline(std::chrono::system_clock::now() + std::chrono::hours(1));
+    pb::RangeRequest range;
+    range.set_key("a");
+    pb::RangeResponse response;
+    const ::grpc::Status status = rpc.call(kRange, range, &response, &context);
+    EXPECT_EQ(status.error_code(), ::grpc::UNAVAILABLE);
+    EXPECT_EQ(status.error_message(), "there is no connection available");
+    const std::lock_guard lock(rpc.w.reader.mutex);
+    return rpc.w.reader.last_context;
+  };
+  rpc.w.reader.set(api::try_elsewhere());
+  const api::CallContext retrying = context_of_read(true, true);
+  EXPECT_LT(retrying.refuse_at, retrying.deadline);
+  EXPECT_EQ(context_of_read(true, false).refuse_at, api::kNoDeadline);
+  EXPECT_EQ(context_of_read(false, true).refuse_at, api::kNoDeadline);
+}
+
+TEST_F(GrpcTest, AFencedMemberSendsWritesElsewhere) {
+  rpc.w.member.leader_id = 0;
+  rpc.w.member.fence_now = consensus::Fence::duplicate;
+  for (const char* requires_leader : {"false", "true"}) {
+    ::grpc::ClientContext context;
+    context.AddMetadata("hasleader", requires_leader);
+    pb::PutResponse put;
+    const ::grpc::Status status = rpc.call(kPut, put_of("a", "1"), &put, &context);
+    EXPECT_EQ(status.error_code(), ::grpc::UNAVAILABLE);
+    EXPECT_EQ(status.error_message(), "there is no connection available");
+  }
+  EXPECT_TRUE(rpc.w.proposer.seen().empty());
+  pb::StatusResponse status;
+  EXPECT_TRUE(rpc.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest(), &status).ok());
+}
+
+TEST_F(GrpcTest, ALockIsSentElsewhereOnlyUntilItHasWrittenItsKey) {
+  const auto error_after = [&](apply::Result first_step) {
+    {
+      const std::lock_guard lock(rpc.w.proposer.mutex);
+      rpc.w.proposer.next = std::make_unique<apply::Result>(std::move(first_step));
+    }
+    return send_raw("/v3lockpb.Lock/Lock", "\x0a\x01m\x10\x07").error_message();  // name: "m", lease: 7
+  };
+  apply::Result refused;
+  refused.status = api::try_elsewhere();
+  EXPECT_EQ(error_after(std::move(refused)), "there is no connection available");
+
+  pb::TxnResponse behind_another;
+  behind_another.set_succeeded(true);
+  behind_another.mutable_header()->set_revision(5);
+  behind_another.add_responses()->mutable_response_range()->add_kvs()->set_create_revision(2);
+  apply::Result entered;
+  entered.response = std::make_unique<pb::TxnResponse>(behind_another);
+  rpc.w.reader.set(api::try_elsewhere());
+  EXPECT_EQ(error_after(std::move(entered)), "etcdserver: no leader");
+}
+
+TEST(LeaderMonitorTest, StreamsOfAFencedMemberResumeElsewhere) {
+  GrpcWorld rpc({.grpc = {.election_timeout = std::chrono::milliseconds(5)}});
+  ::grpc::ClientContext context;
+  context.AddMetadata("hasleader", "true");
+  ::grpc::health::v1::HealthCheckResponse response;
+  auto stream = rpc.read<::grpc::health::v1::HealthCheckResponse>("/grpc.health.v1.Health/Watch",
+                                                                  ::grpc::health::v1::HealthCheckRequest(), &context);
+  ASSERT_TRUE(stream->Read(&response));
+  rpc.w.member.fence_now = consensus::Fence::lost_entries;
+  rpc.w.member.leader_id = 0;
+  EXPECT_FALSE(stream->Read(&response));
+  EXPECT_EQ(stream->Finish().error_message(), message(fenced_stream_error()));
 }
 
 TEST(LeaderMonitorTest, StreamsEndAfterProlongedLeaderLoss) {  // GEN-09
@@ -506,6 +580,41 @@ TEST(Identification, TokenIsLookedUp) {  // GEN-11
   const std::lock_guard lock(tokens.mutex);
   // An unknown token is looked up again, in case its login was applied in the meantime.
   EXPECT_THAT(tokens.tokens, testing::ElementsAre("t1", "t2", "t3", "", "bad", "bad"));
+}
+
+// All tokens name an entry that the member hasn't applied. "new" becomes valid with its first linearizable read.
+class EarlyTokens final : public auth::TokenProvider {
+ public:
+  absl::StatusOr<std::string> complete(std::string assigned, const auth::Caller&) const override { return assigned; }
+  uint64_t entry_of(std::string_view) const override { return 1000; }
+  std::optional<auth::Caller> identify(std::string_view token, uint64_t) override {
+    return token == "new" && *reads > 0 ? std::optional(auth::Caller{"root", 0}) : std::nullopt;
+  }
+  const std::atomic<int>* reads = nullptr;
+};
+
+TEST(Identification, AnEarlyTokenIsJudgedAfterOneLinearizableRead) {  // TRP-29
+  EarlyTokens tokens;
+  GrpcWorld rpc({.tokens = &tokens});
+  tokens.reads = &rpc.w.reader.reads;
+  const auto error_with = [&](const char* token) {
+    ::grpc::ClientContext context;
+    context.AddMetadata("token", token);
+    pb::RangeRequest range;
+    range.set_key("a");
+    range.set_serializable(true);
+    pb::RangeResponse response;
+    return rpc.call(kRange, range, &response, &context).error_message();
+  };
+  EXPECT_EQ(error_with("new"), "");
+  EXPECT_EQ(error_with("from before a restore"), "etcdserver: invalid auth token");
+  EXPECT_EQ(rpc.w.reader.reads, 2);
+  {
+    const std::lock_guard lock(rpc.w.reader.mutex);
+    rpc.w.reader.failures = {error(EtcdError::timeout), error(EtcdError::leader_changed)};
+  }
+  EXPECT_EQ(error_with("of unknown age"), "there is no connection available");
+  EXPECT_EQ(rpc.w.reader.reads, 4);
 }
 
 TEST(ToWire, KeepsTheCodesOfEtcdAndGrpc) {  // GEN-12

@@ -69,6 +69,51 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
   EXPECT_EQ(step(), "c has no data, but its previous process is still connected");
 }
 
+TEST_F(MembershipPlanTest, TheLastMemberWithWritesThatTheBackupLacksStays) {
+  const auto set_backup = [&](std::string_view old, uint64_t end) {
+    for (auto& [name, status] : statuses) {
+      Status& each = name == 'a' ? input.self : status;
+      each.backup = "{}";
+      each.backup_from = Index(old.contains(name) ? 5 : 100);
+      each.backup_end = Index(old.contains(name) ? end : 0);
+    }
+  };
+  const std::string waits = "e is due for removal, but " + std::string(kNeededByBackup);
+  set_up("abcde", "abc");
+  set_backup("de", 50);
+  EXPECT_EQ(step(), "remove d");
+  set_up("abce", "abc");
+  for (const uint64_t end : {0, 5, 99}) {
+    set_backup("e", end);
+    EXPECT_EQ(step(), waits) << end;
+  }
+  set_backup("e", 100);
+  EXPECT_EQ(step(), "remove e") << "the backup has caught up";
+  set_backup("e", 4);
+  EXPECT_EQ(step(), "remove e") << "its WAL doesn't reach back either";
+  set_backup("ce", 50);
+  EXPECT_EQ(step(), "remove e");
+  statuses['c'].has_other_history = true;
+  EXPECT_EQ(step(), waits);
+  statuses['c'].has_other_history = false;
+  stop('e');
+  EXPECT_EQ(step(), "remove e") << "a dead member needn't wait while another has the writes";
+  set_backup("", 0);
+  EXPECT_EQ(step(), waits) << "it may be restarting";
+  input.gone = {MemberId('e')};
+  EXPECT_EQ(step(), "remove e");
+
+  set_up("abcd", "bcd");
+  set_backup("a", 50);
+  EXPECT_TRUE(step().ends_with(kNeededByBackup));
+  for (auto& [name, status] : statuses) status.backup = "", status.backup_from = {};
+  EXPECT_EQ(step(), "hand over to b") << "the new members have no backup";
+  set_up("abc", "abc");
+  set_backup("c", 50);
+  wipe('c');
+  EXPECT_EQ(step(), "remove c");
+}
+
 TEST_F(MembershipPlanTest, WaitsForAVolumeThatItHadOrThatAnotherMemberHas) {
   set_up("abc", "abc");
   const auto waits = [&](env::MountPoint wiped, env::MountPoint other) {

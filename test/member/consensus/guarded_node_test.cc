@@ -14,7 +14,7 @@ constexpr Index kFirstIndex{3};  // of the snapshot from which the cluster is bo
 // A node whose storage writes finish when the test says so.
 class GuardedNodeTest : public testing::Test {
  protected:
-  GuardedNode make_node(std::vector<MemberId> voters, bool check_quorum = false, bool has_rebooted = false) {
+  GuardedNode make_node(std::vector<MemberId> voters, bool check_quorum = false) {
     EXPECT_TRUE(storage_.apply_snapshot({.metadata = {{.voters = std::move(voters)}, kFirstIndex, Term(1)}}));
     storage_.set_hard_state({.term = Term(1), .commit = kFirstIndex});
     if (!uncommitted_.empty()) storage_.append(uncommitted_);
@@ -26,7 +26,7 @@ class GuardedNodeTest : public testing::Test {
     config.async_storage_writes = config.apply_unstable_entries = true;
     config.pre_vote = false;
     config.check_quorum = check_quorum;
-    return GuardedNode(config, /*lacks_entries=*/false, has_rebooted);
+    return GuardedNode(config);
   }
   void finish_write(GuardedNode& node) {
     for (raft::Message& order : node.ready().messages) {
@@ -44,7 +44,7 @@ class GuardedNodeTest : public testing::Test {
 
 TEST_F(GuardedNodeTest, DoesNotCampaignWithVotersThatAreTwoChangesOld) {
   for (const auto type : {raft::EntryType::conf_change, raft::EntryType::normal, raft::EntryType::conf_change})
-    uncommitted_.push_back({.type = type, .term = Term(1), .index = kFirstIndex + 1 + uncommitted_.size()});
+    uncommitted_.push_back({.term = Term(1), .index = kFirstIndex + 1 + uncommitted_.size(), .type = type});
   GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
   node.campaign();
   EXPECT_EQ(node.state(), raft::StateType::follower);
@@ -231,76 +231,6 @@ TEST_F(GuardedNodeTest, TellsItsTermToACandidateThatItDoesNotKnow) {
     for (const raft::Message& response : message.responses)
       if (response.reject && response.to == MemberId(4)) told.push_back(response.term);
   EXPECT_EQ(told, std::vector{node.term()});
-}
-
-// Member 1 has rebooted, and ends at kFirstIndex.
-class RebootedNodeTest : public GuardedNodeTest {
- protected:
-  // Returns true if the node processes the vote request of a member with `extra` more entries.
-  bool considers(uint64_t candidate, uint64_t extra) {
-    const Term term = node_.term() + 1;
-    node_.step_from_peer({.type = raft::MessageType::vote,
-                          .to = MemberId(1),
-                          .from = MemberId(candidate),
-                          .term = term,
-                          .log_term = Term(1),
-                          .index = kFirstIndex + extra});
-    return node_.term() == term;
-  }
-  bool wins_with_the_vote_of(uint64_t voter) {
-    node_.campaign();
-    finish_write(node_);
-    node_.step_from_peer(
-        {.type = raft::MessageType::vote_resp, .to = MemberId(1), .from = MemberId(voter), .term = node_.term()});
-    return node_.state() == raft::StateType::leader;
-  }
-  void wait_election_timeouts(int count) {
-    for (int i = 0; i < count * raft::Config().election_tick; ++i) node_.tick();
-  }
-
-  GuardedNode node_ = make_node({MemberId(1), MemberId(2), MemberId(3)}, /*check_quorum=*/false, /*has_rebooted=*/true);
-};
-
-TEST_F(RebootedNodeTest, SupportsOnlyTheLongestLogOfAllVoters) {
-  EXPECT_FALSE(considers(2, 0));
-  EXPECT_FALSE(wins_with_the_vote_of(2));
-  EXPECT_TRUE(considers(3, 1));
-  EXPECT_FALSE(considers(2, 0));
-  EXPECT_FALSE(wins_with_the_vote_of(2));
-}
-
-TEST_F(RebootedNodeTest, LeadsAtOnceIfNoVoterHasMore) {
-  EXPECT_FALSE(considers(2, 0));
-  EXPECT_TRUE(considers(3, 0));
-  EXPECT_TRUE(wins_with_the_vote_of(2));
-}
-
-TEST_F(RebootedNodeTest, WaitsForAMissingVoterFromTheFirstMessageOn) {
-  wait_election_timeouts(100);
-  EXPECT_FALSE(considers(2, 0));
-  wait_election_timeouts(9);
-  EXPECT_FALSE(considers(2, 0));
-  wait_election_timeouts(1);
-  EXPECT_TRUE(considers(2, 0));
-}
-
-TEST_F(RebootedNodeTest, VotesAsUsualOnceALeaderHasConfirmedItsLog) {
-  const auto receive_heartbeat = [&](Term term) {
-    node_.step_from_peer({.type = raft::MessageType::heartbeat, .to = MemberId(1), .from = MemberId(3), .term = term});
-  };
-  receive_heartbeat(Term(2));
-  EXPECT_TRUE(node_.reboot_guard().outlasts_restart()) << "it has no entry from this leader";
-  node_.step_from_peer({.type = raft::MessageType::app,
-                        .to = MemberId(1),
-                        .from = MemberId(3),
-                        .term = Term(2),
-                        .log_term = Term(1),
-                        .index = kFirstIndex,
-                        .entries = raft::Entries(std::vector{raft::Entry{.term = Term(2), .index = kFirstIndex + 1}})});
-  finish_write(node_);
-  receive_heartbeat(Term(2));
-  EXPECT_FALSE(node_.reboot_guard().outlasts_restart());
-  EXPECT_TRUE(wins_with_the_vote_of(2));
 }
 
 TEST_F(GuardedNodeTest, ARestoredMemberAbstainsOnlyWhileTheFormerLeaderRuns) {

@@ -46,6 +46,7 @@ class LogCatchUpTest : public wal::WalTest, AppendSink, ApplySink, SnapshotSink,
                                                                .bulk = executor_,
                                                                .snapshots = *this,
                                                                .peers = *this,
+                                                               .database_bytes = [this] { return database_bytes_; },
                                                                .files = disk_,
                                                                .metrics = metrics_,
                                                                .log = log_},
@@ -100,6 +101,7 @@ class LogCatchUpTest : public wal::WalTest, AppendSink, ApplySink, SnapshotSink,
   std::deque<raft::Message> appends_;
   size_t entries_ = 0;  // that have arrived from the files
   int snapshots_ = 0;
+  int64_t database_bytes_ = 1 << 20;
 
  private:
   static constexpr env::Duration kTick = std::chrono::milliseconds(100);
@@ -172,6 +174,13 @@ TEST_F(LogCatchUpTest, ASilentFollowerIsProbedAgain) {
   EXPECT_EQ(progress(), raft::ProgressState::snapshot);
   tick(1);
   EXPECT_EQ(progress(), raft::ProgressState::probe);
+}
+
+TEST_F(LogCatchUpTest, SendsASnapshotIfThatIsSmaller) {
+  database_bytes_ = 1000;
+  deliver_until(kCompacted.value);
+  EXPECT_EQ(snapshots_, 1);
+  EXPECT_LT(entries_, kCompacted.value);
 }
 
 }  // namespace

@@ -38,7 +38,6 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
                                .retention = {Index(kCatchUp), kEvery, kCatchUpBytes}};
     options.config.id = MemberId(1);
     options.config.applied = kBootstrapIndex;
-    options.free_log_space_if_low = [this] { return log_space_; };
     owner_ = std::make_unique<RaftOwner>(RaftOwner::Parts{.executor = executor_,
                                                           .log_executor = executor_,
                                                           .storage = storage_,
@@ -77,7 +76,6 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
   PublishedRaftState raft_state_;
   WaitTable waits_{clock_, request_metrics_};
   RequestIdGenerator ids_{MemberId(1), 0};
-  std::optional<uint64_t> log_space_;
   std::vector<raft::Message> sent_;  // to other members
   std::unique_ptr<RaftOwner> owner_;
   std::unique_ptr<ReadIndex> reads_;
@@ -101,24 +99,6 @@ class RaftOwnerTest : public OwnerTest {
     ASSERT_EQ(owner_->node().applied(), Index(index));
   }
 };
-
-TEST_F(RaftOwnerTest, AScarceLogKeepsSpaceForDeletes) {
-  const auto accepted_of_ten = [&](api::Command command, size_t bytes) {
-    const Index before = owner_->node().applied();
-    for (int i = 0; i < 10; ++i)
-      owner_->post_proposal(ids_.next(), api::internal_raft_request(1, {}, command, std::string(bytes, 'x')));
-    executor_.run();
-    return owner_->node().applied() - before;
-  };
-  log_space_ = 3 << 20;
-  EXPECT_EQ(accepted_of_ten(api::Command::txn, 300'000), 3u);
-  log_space_ = 1 << 20;
-  EXPECT_EQ(accepted_of_ten(api::Command::put, 100), 0u);
-  EXPECT_EQ(accepted_of_ten(api::Command::txn, 100), 10u);
-  EXPECT_EQ(accepted_of_ten(api::Command::delete_range, 5000), 10u);
-  log_space_.reset();
-  EXPECT_EQ(accepted_of_ten(api::Command::put, 300'000), 10u);
-}
 
 TEST_F(RaftOwnerTest, ASoleVoterStopsLeadingWhileAnotherLeaderExists) {
   const auto leads_after = [&](int heartbeats, int silent_ticks) {
@@ -182,7 +162,7 @@ TEST_F(OwnerTest, ALostConfChangeIsNotRepeated) {
                          }});
   owner_->post_conf_change(change);
   executor_.run();
-  owner_->repeat_lost_proposals(Term(3), {});
+  owner_->repeat_lost_proposals(Term(3));
   executor_.run();
   EXPECT_EQ(std::ranges::count(sent_, raft::MessageType::prop, &raft::Message::type), 1);
   EXPECT_EQ(status, error(EtcdError::timeout_due_to_leader_fail));

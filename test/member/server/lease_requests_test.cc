@@ -5,6 +5,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "api/failover.h"
 #include "jobs/lease_jobs.h"
 #include "test/member/server/lease_world.h"
 
@@ -192,6 +193,20 @@ TEST_F(LeaseRequestsTest, ForwardingStopsAtTheRequestTimeout) {
   pass(milliseconds(200));
   EXPECT_TRUE(failed(renewal, EtcdError::timeout));
   EXPECT_TRUE(is(lookup->response->status(), EtcdError::timeout));
+}
+
+TEST_F(LeaseRequestsTest, AMemberThatIsCutOffSendsRenewalsElsewhere) {
+  l.follow(MemberId(0));
+  w.member.leader_id = 0;
+  consensus::CallContext context = w.context();
+  context.refuse_at = context.reply_on->now();
+  std::optional<absl::Status> status;
+  l.requests.renew(context, LeaseId(7), [&](const absl::StatusOr<int64_t>& ttl) { status = ttl.status(); });
+  pass(seconds(2));
+  EXPECT_EQ(status, std::nullopt);
+  w.member.cut_off = true;
+  pass(seconds(2));
+  EXPECT_EQ(status, api::try_elsewhere());
 }
 
 TEST_F(LeaseRequestsTest, WaitsForElectionWithoutALeader) {

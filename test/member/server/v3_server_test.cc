@@ -235,51 +235,12 @@ TEST_F(V3ServerTest, PutChecks) {
   EXPECT_TRUE(w.proposer.proposals.empty());
 }
 
-TEST_F(V3ServerTest, NoSpaceRaisesTheAlarmFirst) {  // GEN-15, PUT-15, MNT-02, TRP-01, PUT-01
-  w.member.size = (int64_t{2} << 30) - 256 - 2;
-  pb::PutRequest request;
-  request.set_key("k");
-  EXPECT_TRUE(put(request).status().ok());  // 257 bytes fit
-  request.set_value("v");
-  EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));
-  ASSERT_EQ(w.proposer.proposals.size(), 2u);
-  EXPECT_EQ(w.proposer.proposals[1].command, api::Command::alarm);
-  pb::AlarmRequest raised;
-  ASSERT_TRUE(raised.ParseFromString(w.proposer.proposals[1].request));
-  EXPECT_EQ(raised.action(), pb::AlarmRequest::ACTIVATE);
-  EXPECT_EQ(raised.memberid(), 0xabcu);
-  EXPECT_EQ(raised.alarm(), pb::NOSPACE);
-  // The quota is checked before the fields, and an active alarm is not raised again.
-  request.clear_key();
-  w.member.size = int64_t{2} << 30;
-  EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));
-  EXPECT_EQ(w.proposer.proposals.size(), 2u);
-}
-
 TEST_F(V3ServerTest, PutsStayOutOfTheLogDuringTheAlarm) {  // MNT-03
   w.member.alarms_now.push_back({MemberId(0xfff), apply::AlarmType::nospace});
   pb::PutRequest request;
   request.set_key("k");
   EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));
   EXPECT_TRUE(w.proposer.proposals.empty());
-}
-
-TEST_F(V3ServerTest, NoSpaceAlsoIfTheAlarmCannotBeRaised) {
-  w.member.size = int64_t{2} << 30;
-  w.proposer.next = std::make_unique<apply::Result>();
-  w.proposer.next->status = error(EtcdError::timeout);
-  pb::PutRequest request;
-  request.set_key("k");
-  EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));
-}
-
-TEST_F(V3ServerTest, NegativeValueDisablesQuota) {
-  ServerWorld unlimited(w, {.v3 = {.quota_backend_bytes = -1}});
-  w.member.size = int64_t{100} << 30;
-  Reply<pb::PutResponse> reply;
-  unlimited.v3.put(w.context(), *api::parse_put("\x0a\x01k"), reply.done());
-  w.world.run_ready();
-  EXPECT_TRUE(reply.get().ok());
 }
 
 TEST_F(V3ServerTest, PhysicalCompactionWaitsAndCommits) {  // KV-29, KV-31

@@ -95,6 +95,8 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
   Index committed() const override { return Index(12); }
   Index applied() const override { return Index(11); }
   bool is_learner() const override { return learner.load(); }
+  consensus::Fence fence() const override { return fence_now.load(); }
+  bool is_cut_off() const override { return cut_off.load(); }
   std::shared_ptr<mvcc::Store> store() const override { return store_now; }
   std::vector<apply::Alarm> alarms() const override {
     const std::lock_guard lock(mutex);
@@ -156,6 +158,8 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
 
   std::atomic<uint64_t> leader_id{0xabc};
   std::atomic<bool> learner{false};
+  std::atomic<consensus::Fence> fence_now{consensus::Fence::none};
+  std::atomic<bool> cut_off{false};
   std::atomic<int64_t> size{8192};
   std::atomic<bool> full{false};
   std::atomic<bool> waits{false};
@@ -318,7 +322,9 @@ class FakeReader : public consensus::LinearizableReader {
     absl::Status status;
     {
       const std::lock_guard lock(mutex);
-      status = reply;
+      status = failures.empty() ? reply : failures.back();
+      if (!failures.empty()) failures.pop_back();
+      last_context = context;
     }
     context.reply_on->post([status, done = std::move(done)]() mutable { done(status); });
   }
@@ -329,6 +335,8 @@ class FakeReader : public consensus::LinearizableReader {
   std::atomic<int> reads{0};
   std::mutex mutex;
   absl::Status reply;
+  std::vector<absl::Status> failures;  // returned once each before `reply`, the last one first
+  consensus::CallContext last_context;
 };
 
 class SeededNumbers final : public env::RandomSource {
