@@ -1,12 +1,17 @@
 #include "s3/aws_credentials.h"
 
+#include <algorithm>
+#include <array>
 #include <cstdlib>
 
+#include "absl/strings/ascii.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "env/text_file.h"
 #include "fmt/format.h"
 #include "json/reader.h"
+#include "s3/service_error.h"
 
 namespace holdfast::s3 {
 
@@ -16,6 +21,23 @@ constexpr uint64_t kFileBytesMax = 1 << 20;
 // AWS offers a new key at least five minutes before the old one expires.
 constexpr env::Duration kRefreshInterval = std::chrono::minutes(4);
 
+struct Partition {
+  std::string_view regions, domain, dual_stack_domain;  // `regions` is their prefix
+};
+constexpr auto kPartitions = std::to_array<Partition>({{"cn-", "amazonaws.com.cn", "api.amazonwebservices.com.cn"},
+                                                       {"eusc-", "amazonaws.eu", "api.amazonwebservices.eu"},
+                                                       {"us-iso-", "c2s.ic.gov", "api.aws.ic.gov"},
+                                                       {"us-isob-", "sc2s.sgov.gov", "api.aws.scloud"},
+                                                       {"eu-isoe-", "cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"},
+                                                       {"us-isof-", "csp.hci.ic.gov", "api.aws.hci.ic.gov"},
+                                                       {"", "amazonaws.com", "api.aws"}});
+
+bool has_key_source(const ReadVariable& variable) {
+  return std::ranges::any_of(std::array{"AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE",
+                                        "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"},
+                             [&](const char* name) { return !variable(name).empty(); });
+}
+
 absl::StatusOr<AccessKey> parse_json_key(const absl::StatusOr<std::string>& text) {
   RETURN_IF_ERROR(text.status());
   AccessKey key;
@@ -24,7 +46,7 @@ absl::StatusOr<AccessKey> parse_json_key(const absl::StatusOr<std::string>& text
     if (name == "SecretAccessKey") return value.string(key.secret);
     return name == "Token" ? value.string(key.token) : value.skip();
   });
-  if (!is_whole) return failed_precondition("the response isn't JSON");
+  if (!is_whole) return absl::UnavailableError("the response isn't JSON");
   return key;
 }
 
@@ -42,8 +64,19 @@ std::string process_variable(const char* name) {
   return std::string(trim(value != nullptr ? value : ""));
 }
 
-std::string aws_host(std::string_view service, const std::string& region) {
-  return fmt::format("{}.{}.amazonaws.com{}", service, region, region.starts_with("cn-") ? ".cn" : "");
+HostVariant HostVariant::choose(const AwsSettings& profile, const ReadVariable& variable) {
+  return {ascii_lower(profile.get(variable, "use_fips_endpoint")) == "true",
+          ascii_lower(profile.get(variable, "use_dualstack_endpoint")) == "true"};
+}
+
+std::string aws_host(std::string_view service, const std::string& region, HostVariant variant) {
+  const Partition& partition =
+      *std::ranges::find_if(kPartitions, [&](const Partition& each) { return region.starts_with(each.regions); });
+  const bool is_s3 = service == "s3";
+  const bool is_always_fips = !is_s3 && !variant.is_dual_stack && region.starts_with("us-gov-");
+  return fmt::format("{}{}{}.{}.{}", service, variant.is_fips && !is_always_fips ? "-fips" : "",
+                     is_s3 && variant.is_dual_stack ? ".dualstack" : "", region,
+                     !is_s3 && variant.is_dual_stack ? partition.dual_stack_domain : partition.domain);
 }
 
 bool is_aws_s3(const ServiceUrl& endpoint) {
@@ -55,7 +88,8 @@ bool is_aws_s3(const ServiceUrl& endpoint) {
   };
   const auto last_label = [&] { return host.empty() ? "" : host.substr(host.rfind('.')); };
   const auto is_service = [&] { return last_label() == ".s3" || last_label().starts_with(".s3-"); };
-  if (!endpoint.is_tls || !(strip(".amazonaws.com") || strip(".amazonaws.com.cn"))) return false;
+  const auto strip_domain = [&](const Partition& each) { return strip(fmt::format(".{}", each.domain)); };
+  if (!endpoint.is_tls || std::ranges::none_of(kPartitions, strip_domain)) return false;
   strip(".vpce");
   if (!is_service() && last_label().contains('-')) strip(last_label());  // the region
   strip(".dualstack");
@@ -77,8 +111,10 @@ absl::StatusOr<AwsSettings> AwsSettings::load(env::FileSystem& files, const Read
        {std::pair("AWS_CONFIG_FILE", "/.aws/config"), std::pair("AWS_SHARED_CREDENTIALS_FILE", "/.aws/credentials")}) {
     const std::string given = variable(name);
     const auto text = env::read_text_file(files, given.empty() ? variable("HOME") + usual : given, kFileBytesMax);
-    if (!text.ok() && (!given.empty() || absl::IsInvalidArgument(text.status())))
-      return invalid_argument(fmt::format("{}: {}", name, message(text.status())));
+    const bool may_be_missing = std::string_view(name) == "AWS_CONFIG_FILE" || has_key_source(variable);
+    const bool is_skipped =
+        given.empty() ? !absl::IsInvalidArgument(text.status()) : may_be_missing && absl::IsNotFound(text.status());
+    if (!text.ok() && !is_skipped) return invalid_argument(fmt::format("{}: {}", name, message(text.status())));
     for (const std::string& section : {profile, "profile " + profile})
       is_found |= settings.add_section(text.value_or(""), section);
   }
@@ -104,8 +140,14 @@ std::string AwsSettings::operator[](const std::string& name) const {
   return found == values_.end() ? "" : found->second;
 }
 
+std::string AwsSettings::get(const ReadVariable& variable, const std::string& name) const {
+  const std::string value = variable(("AWS_" + absl::AsciiStrToUpper(name)).c_str());
+  return value.empty() ? (*this)[name] : value;
+}
+
 absl::StatusOr<AccessKey> CredentialChain::get(const std::string& region) {
-  if (!key_.id.empty() && clock_.now() - read_at_ < kRefreshInterval) return key_;
+  was_cached_ = !std::exchange(is_due_, false) && !key_.id.empty() && clock_.now() - read_at_ < kRefreshInterval;
+  if (was_cached_) return key_;
   read_at_ = clock_.now();
   absl::StatusOr<AccessKey> found = find(region);
   if (found.ok() && (found->id.empty() || found->secret.empty()))
@@ -141,7 +183,7 @@ absl::StatusOr<AccessKey> CredentialChain::find(const std::string& region) {
     return query_container("http://169.254.170.2" + path);
   if (const std::string url = variable_("AWS_CONTAINER_CREDENTIALS_FULL_URI"); !url.empty())
     return query_container(url);
-  absl::StatusOr<AccessKey> found = query_instance();
+  absl::StatusOr<AccessKey> found = query_instance(profile);
   if (found.ok() || absl::IsCancelled(found.status())) return found;
   return make_status(
       found.status().code(),
@@ -156,21 +198,19 @@ absl::StatusOr<std::string> fetch_credentials(BlockingHttp& client, const std::s
   RETURN_IF_ERROR(to.status());
   request.target = to->path + (to->path.empty() || url.ends_with('/') ? "/" : "");
   request.timeout = request.timeout.value_or(std::chrono::seconds(10));
-  const bool is_azure_imds = http::find_field(request.fields, "metadata").has_value();
-  auto response = client.send(*to, std::move(request));
+  auto response = client.send(*to, request);
+  // The CA file may be only for the store.
+  if (client.has_ca_file() && absl::IsUnavailable(response.status()) &&
+      message(response.status()).contains("certificate"))
+    response = client.send(*to, request, BlockingHttp::Trust::system);
   RETURN_IF_ERROR(response.status());
   if (response->status == 200) return std::string(trim(response->body));
-  std::string reason = parse_xml(response->body).value_or(XmlTexts()).first("/ErrorResponse/Error/Message");
-  json::JsonReader(response->body).object([&](std::string_view name, json::JsonReader& value) {
-    return name == "error_description" ? value.string(reason) : value.skip();
-  });
-  reason = reason.substr(0, reason.find_first_of("\r\n"));  // trace IDs follow
+  const ServiceError error(*response);
   // Azure's instance metadata service responds with 404 or 410 while it is being updated.
-  const bool is_transient = response->status >= 500 || response->status == 429 ||
-                            (is_azure_imds && (response->status == 404 || response->status == 410));
+  const bool is_updating = http::find_field(request.fields, "metadata") && (error.status == 404 || error.status == 410);
   return make_status(
-      is_transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kFailedPrecondition,
-      fmt::format("{} responded with HTTP {} {}", to->authority(), response->status, abbreviate(reason, 300)));
+      error.is_transient() || is_updating ? absl::StatusCode::kUnavailable : absl::StatusCode::kFailedPrecondition,
+      fmt::format("{} responded with {}", to->authority(), error.text()));
 }
 
 absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, const std::string& token_file,
@@ -178,7 +218,8 @@ absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, 
   const absl::StatusOr<std::string> token = env::read_text_file(files_, token_file, kFileBytesMax);
   RETURN_IF_ERROR(token.status());
   std::string url = variable_("AWS_ENDPOINT_URL_STS");
-  if (url.empty()) url = "https://" + aws_host("sts", region);
+  const AwsSettings profile = AwsSettings::load(files_, variable_).value_or(AwsSettings());
+  if (url.empty()) url = "https://" + aws_host("sts", region, HostVariant::choose(profile, variable_));
   const std::string session = variable_("AWS_ROLE_SESSION_NAME");
   Query form{{"Action", "AssumeRoleWithWebIdentity"},
              {"RoleSessionName", session.empty() ? "holdfast" : session},
@@ -192,11 +233,17 @@ absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, 
   RETURN_IF_ERROR(response.status());
   const XmlTexts texts = parse_xml(*response).value_or(XmlTexts());
   const std::string at = "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials/";
+  if (!texts.contains(at + "AccessKeyId")) return absl::UnavailableError("the response of STS has no key");
   return AccessKey{texts.first(at + "AccessKeyId"), texts.first(at + "SecretAccessKey"),
                    texts.first(at + "SessionToken")};
 }
 
 absl::StatusOr<AccessKey> CredentialChain::query_container(const std::string& url) {
+  constexpr auto kAgents = std::to_array<std::string_view>({"169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"});
+  ASSIGN_OR_RETURN(const ServiceUrl to, parse_service_url(url));
+  if (!to.is_tls && !is_loopback_host(to.host) && !std::ranges::contains(kAgents, to.host))
+    return failed_precondition(
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI must use https, a loopback address, or the address of ECS or EKS");
   const std::string file = variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
   const absl::StatusOr<std::string> token =
       file.empty() ? variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN") : env::read_text_file(files_, file, kFileBytesMax);
@@ -206,10 +253,11 @@ absl::StatusOr<AccessKey> CredentialChain::query_container(const std::string& ur
   return parse_json_key(fetch_credentials(http_, url, std::move(request)));
 }
 
-absl::StatusOr<AccessKey> CredentialChain::query_instance() {
+absl::StatusOr<AccessKey> CredentialChain::query_instance(const AwsSettings& profile) {
   if (ascii_lower(variable_("AWS_EC2_METADATA_DISABLED")) == "true") return failed_precondition("disabled");
-  std::string url(trim(variable_("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/"));
-  if (url.empty()) url = "http://169.254.169.254";
+  std::string url(trim(profile.get(variable_, "ec2_metadata_service_endpoint"), "/"));
+  const bool is_ipv6 = ascii_lower(profile.get(variable_, "ec2_metadata_service_endpoint_mode")) == "ipv6";
+  if (url.empty()) url = is_ipv6 ? "http://[fd00:ec2::254]" : "http://169.254.169.254";
   const auto token = fetch_credentials(http_, url + "/latest/api/token",
                                        {.method = "PUT",
                                         .fields = {{"x-aws-ec2-metadata-token-ttl-seconds", "60"}},

@@ -22,19 +22,25 @@ std::string process_variable(const char* name);
 class AwsSettings {
  public:
   // Reads the profile AWS_PROFILE, or "default", from ~/.aws/config and ~/.aws/credentials. AWS_CONFIG_FILE and
-  // AWS_SHARED_CREDENTIALS_FILE override the paths. Fails only if a file or profile named by one of these environment
-  // variables can't be read.
+  // AWS_SHARED_CREDENTIALS_FILE override the paths. Fails if a file is malformed or unreadable, if the profile is
+  // missing, or if the credentials file that the variable names is missing and is the only configured source.
   static absl::StatusOr<AwsSettings> load(env::FileSystem& files, const ReadVariable& variable);
   // Returns the setting of the chosen profile, or an empty string.
   std::string operator[](const std::string& name) const;
+  // Returns the setting `name`, unless the environment variable AWS_NAME overrides it.
+  std::string get(const ReadVariable& variable, const std::string& name) const;
 
  private:
   bool add_section(std::string_view file, const std::string& section);
   std::map<std::string, std::string> values_;
 };
 
-// Returns "SERVICE.REGION.amazonaws.com", with ".cn" appended for regions in China.
-std::string aws_host(std::string_view service, const std::string& region);
+struct HostVariant {
+  bool is_fips = false, is_dual_stack = false;
+  static HostVariant choose(const AwsSettings& profile, const ReadVariable& variable);
+};
+// Returns the host of "s3" or "sts" in the region's partition, such as "s3.eu-west-1.amazonaws.com".
+std::string aws_host(std::string_view service, const std::string& region, HostVariant variant);
 
 // True for S3's own HTTPS endpoints, but not for customers' servers under amazonaws.com, such as load balancers.
 bool is_aws_s3(const ServiceUrl& endpoint);
@@ -57,7 +63,12 @@ class CredentialChain {
   // Returns the access key, which is cached for four minutes. If a refresh fails, returns the previous key. Without a
   // key, fails with Unavailable if a retry may help.
   absl::StatusOr<AccessKey> get(const std::string& region);
-  // Drops the cached key. Must be called when the server has rejected it.
+  // Makes the next get() read the key again. Returns false if the last one has just done so.
+  bool refresh() {
+    is_due_ = true;
+    return was_cached_;
+  }
+  // Drops the cached key, so that it isn't used even if no new one can be had.
   void forget() { key_ = {}; }
   void copy_key(const CredentialChain& other) {
     key_ = other.key_;
@@ -69,7 +80,7 @@ class CredentialChain {
   absl::StatusOr<AccessKey> assume_role(const std::string& role, const std::string& token_file,
                                         const std::string& region);
   absl::StatusOr<AccessKey> query_container(const std::string& url);
-  absl::StatusOr<AccessKey> query_instance();
+  absl::StatusOr<AccessKey> query_instance(const AwsSettings& profile);
 
   env::FileSystem& files_;
   const env::Clock& clock_;
@@ -78,6 +89,7 @@ class CredentialChain {
   const Provider provider_;
   AccessKey key_;
   env::Instant read_at_;
+  bool is_due_ = false, was_cached_ = false;
 };
 
 }  // namespace holdfast::s3

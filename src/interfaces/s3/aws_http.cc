@@ -36,8 +36,11 @@ struct XmlCollector {
     self.text.clear();
     if (self.path.size() > kPathBytesMax || self.found.size() > kElementsMax) XML_StopParser(self.parser, XML_FALSE);
   }
-  static void on_end(void* data, const char*) {
+  static void on_end(void* data, const char* name) {
     auto& self = *static_cast<XmlCollector*>(data);
+    const auto depth = std::ranges::count(self.path, '/');
+    if (depth == 3) self.children.emplace(name, self.text);
+    if (depth == 2) self.found.records.emplace_back(name, std::exchange(self.children, {}));
     self.found.emplace(self.path, std::exchange(self.text, ""));
     self.path.resize(self.path.rfind('/'));
   }
@@ -50,8 +53,13 @@ struct XmlCollector {
 
   XML_Parser parser;
   std::string path, text;
+  std::map<std::string, std::string> children;
   XmlTexts found;
 };
+
+constexpr size_t kResponseBytesMax = 64 << 20;
+constexpr env::Duration kResponseTimeMax = std::chrono::hours(4);  // in case a server sends white space forever
+constexpr int kRetryAfterSecondsMax = 60;
 
 }  // namespace
 
@@ -158,47 +166,86 @@ void BlockingHttp::disconnect() {
   origin_.clear();
 }
 
-absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http::HttpClientRequest request) {
+class BlockingHttp::BodyCollector final : public http::HttpClient::Sink {
+ public:
+  BodyCollector(BlockingHttp& owner, uint64_t number) : owner_(owner), number_(number) {}
+  void on_piece(std::string_view piece) override {
+    const MutexLock lock(owner_.mutex_);
+    if (number_ == owner_.requests_ && owner_.body_.size() <= kResponseBytesMax) owner_.body_ += piece;
+  }
+
+ private:
+  BlockingHttp& owner_;
+  const uint64_t number_;
+};
+
+// Runs on the I/O thread.
+void BlockingHttp::start(uint64_t number, const http::HttpClientOptions& options, http::HttpClientRequest request,
+                         bool is_last) {
+  const std::string origin = (options.tls ? "https://" + options.tls->trusted_ca_file + "@" : "http://") + options.host;
+  if (origin_ != origin || is_last) client_ = std::make_unique<http::HttpClient>(thread_->at(0), options);
+  origin_ = origin;
+  client_->send(std::move(request), std::make_unique<BodyCollector>(*this, number),
+                [this, number](const absl::Status& status, http::HttpResponse response) {
+                  if (!status.ok()) origin_.clear();  // the next client reads the CA again
+                  const MutexLock lock(mutex_);
+                  if (number != requests_) return;
+                  response_ = status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status;
+                  responded_ = true;
+                  changed_.notify_all();
+                });
+}
+
+absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http::HttpClientRequest request,
+                                                      Trust trust) {
+  last_status_ = 0;
+  retry_after_ = {};
   for (const auto& [name, value] : request.fields)
     if (std::ranges::any_of(value, absl::ascii_iscntrl))
       return invalid_argument(fmt::format("the value for {} has a control character", name));
   http::HttpClientOptions options{.address = std::string(trim(to.host, "[]")), .port = to.port, .host = to.authority()};
   if (to.is_tls)
-    options.tls = {.trusted_ca_file = ca_file_,
+    options.tls = {.trusted_ca_file = trust == Trust::ca_file ? ca_file_ : "",
                    .server_name = options.address,
                    .protocols = tls::TlsClientOptions::Protocols::http1};
+  const env::Duration silence_max = std::exchange(request.timeout, kResponseTimeMax).value_or(kResponseTimeMax);
   MutexLock lock(mutex_);
   const bool is_last = std::exchange(allows_last_, false);
   if (cancelled_ && !is_last) return absl::CancelledError("stopped");
   responded_ = false;
+  body_.clear();
   if (thread_ == nullptr) {
     thread_ = std::make_unique<net::IoPool>(clock_, 1, "backup-io");
     thread_->start();
   }
   thread_->at(0).post(
       [this, is_last, number = ++requests_, options = std::move(options), request = std::move(request)]() mutable {
-        const std::string origin = (options.tls ? "https://" : "http://") + options.host;
-        const bool is_new_origin = origin_ != origin;
-        origin_ = origin;
-        if (is_new_origin || is_last) client_ = std::make_unique<http::HttpClient>(thread_->at(0), options);
-        client_->send(std::move(request), [this, number](const absl::Status& status, http::HttpResponse response) {
-          if (!status.ok()) origin_.clear();  // the next client reads the CA again
-          const MutexLock response_lock(mutex_);
-          if (number != requests_) return;
-          response_ = status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status;
-          responded_ = true;
-          changed_.notify_all();
-        });
+        start(number, options, std::move(request), is_last);
       });
-  while (!responded_ && !cancelled_) changed_.wait(lock);
-  if (is_last)
-    changed_.wait_for(lock, std::chrono::seconds(1),
-                      [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return responded_; });
-  if (!responded_) return absl::CancelledError("stopped");
+  const auto has_ended = [this, is_last]()
+                             ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return responded_ || (cancelled_ && !is_last); };
+  for (size_t received = SIZE_MAX; !has_ended() && received != body_.size();) {
+    received = body_.size();
+    changed_.wait_for(lock, is_last ? std::chrono::seconds(1) : silence_max, has_ended);
+  }
+  if (!responded_) {
+    thread_->at(0).post([this] {
+      client_.reset();
+      origin_.clear();
+    });
+    return cancelled_ ? absl::CancelledError("stopped") : absl::DeadlineExceededError("context deadline exceeded");
+  }
+  RETURN_IF_ERROR(response_.status());
+  if (body_.size() > kResponseBytesMax) return absl::UnavailableError("the response is too large");
+  if (response_->body.empty()) response_->body = std::exchange(body_, {});
+  last_status_ = response_->status;
+  if (int seconds = 0; absl::SimpleAtoi(std::string(response_->field("retry-after").value_or("")), &seconds))
+    retry_after_ = std::chrono::seconds(std::clamp(seconds, 0, kRetryAfterSecondsMax));
   return std::move(response_);
 }
 
 void BlockingHttp::wait(env::Duration time) {
+  time = std::max(time, std::exchange(retry_after_, {}));
   MutexLock lock(mutex_);
   changed_.wait_for(lock, time, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return cancelled_; });
 }

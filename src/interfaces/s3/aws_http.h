@@ -43,6 +43,10 @@ void sign(http::HttpClientRequest& request, const AccessKey& key, const std::str
 struct XmlTexts : std::multimap<std::string, std::string> {
   std::string first(const std::string& path) const;             // empty if there is none
   std::vector<std::string> all(const std::string& path) const;  // in the document's order
+  std::string root() const { return empty() ? "" : begin()->first.substr(1); }
+
+  // The elements directly below the root, in the document's order, with the texts of their children by name.
+  std::vector<std::pair<std::string, std::map<std::string, std::string>>> records;
 };
 // Returns nothing for a malformed document, and for one with a DTD or very long paths.
 std::optional<XmlTexts> parse_xml(std::string_view document);
@@ -54,11 +58,16 @@ class BlockingHttp {
   BlockingHttp(const env::Clock& clock, std::string ca_file);
   ~BlockingHttp();
 
-  // The request must have a timeout. Errors: those of http::HttpClient, and Cancelled.
-  absl::StatusOr<http::HttpResponse> send(const ServiceUrl& to, http::HttpClientRequest request);
+  // The request must have a timeout, which begins anew whenever a part of a successful response has arrived in it.
+  // Errors: those of http::HttpClient, and Cancelled.
+  enum class Trust : uint8_t { ca_file, system };
+  absl::StatusOr<http::HttpResponse> send(const ServiceUrl& to, http::HttpClientRequest request,
+                                          Trust trust = Trust::ca_file);
+  bool has_ca_file() const { return !ca_file_.empty(); }
+  int last_status() const { return last_status_; }  // of the last request's response; 0: there was none
   // Ends the thread and the connection until the next request.
   void disconnect();
-  // Sleeps for `time`, or until cancel() is called.
+  // Sleeps for `time`, or for longer if the last response had a Retry-After header, or until cancel() is called.
   void wait(env::Duration time);
   // Any thread. Aborts the running call and all later ones.
   void cancel();
@@ -66,14 +75,20 @@ class BlockingHttp {
   void allow_last_request();
 
  private:
+  class BodyCollector;
+  void start(uint64_t number, const http::HttpClientOptions& options, http::HttpClientRequest request, bool is_last);
+
   const env::Clock& clock_;
   const std::string ca_file_;
+  int last_status_ = 0;
+  env::Duration retry_after_{};
   Mutex mutex_;
   CondVar changed_;
   bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
   bool allows_last_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t requests_ ABSL_GUARDED_BY(mutex_) = 0;
   bool responded_ ABSL_GUARDED_BY(mutex_) = false;
+  std::string body_ ABSL_GUARDED_BY(mutex_);  // of a successful response, so far
   absl::StatusOr<http::HttpResponse> response_ ABSL_GUARDED_BY(mutex_);
   std::unique_ptr<net::IoPool> thread_;
   // Used on that thread.

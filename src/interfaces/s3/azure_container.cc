@@ -3,6 +3,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_split.h"
 #include "absl/time/time.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -25,10 +26,47 @@ struct AzureCredentials {
 };
 
 std::string connection_setting(const std::string& connection_string, const std::string& name) {
-  const size_t found = ascii_lower(";" + connection_string).find(ascii_lower(";" + name + "="));
-  if (found == std::string::npos) return "";
-  const std::string rest = connection_string.substr(found + name.size() + 1);
-  return rest.substr(0, rest.find(';'));
+  const std::vector<std::string> pairs = absl::StrSplit(connection_string, ';');
+  for (const std::string_view pair : pairs)
+    if (const size_t equals = pair.find('=');
+        equals != std::string_view::npos && ascii_lower(trim(pair.substr(0, equals))) == ascii_lower(name))
+      return std::string(trim(pair.substr(equals + 1)));
+  return "";
+}
+
+struct AzureSettings {
+  AzureCredentials credentials;
+  std::string endpoint;
+};
+
+absl::StatusOr<AzureSettings> read_azure_settings(const BucketUrl& url, const StoreParts& parts) {
+  const ReadVariable& variable = parts.variable;
+  std::string connection = variable("AZURE_STORAGE_CONNECTION_STRING");
+  if (const std::string file = variable("AZURE_STORAGE_CONNECTION_STRING_FILE"); connection.empty() && !file.empty()) {
+    ASSIGN_OR_RETURN(const std::string text, env::read_text_file(parts.files, file, 1 << 20));
+    connection = trim(text);
+    if (connection.empty()) return invalid_argument(fmt::format("{} has no connection string", file));
+  }
+  const auto setting = [&](const char* in_connection, const char* name) {
+    return connection.empty() ? variable(name) : connection_setting(connection, in_connection);
+  };
+  const std::optional<std::string> key = decode_base64(setting("AccountKey", "AZURE_STORAGE_KEY"));
+  const std::string sas(trim(setting("SharedAccessSignature", "AZURE_STORAGE_SAS_TOKEN"), "?"));
+  if (!key) return invalid_argument("the storage account's key isn't base64");
+  if (!connection.empty() && key->empty() && sas.empty())
+    return invalid_argument(
+        "the connection string needs an AccountKey or a SharedAccessSignature, even for an emulator. To use an "
+        "identity, unset it");
+  if (!std::ranges::all_of(sas, absl::ascii_isgraph)) return invalid_argument("the SAS token must be URL-encoded");
+  if (const std::string account = setting("AccountName", "AZURE_STORAGE_ACCOUNT");
+      !account.empty() && account != url.account)
+    return invalid_argument(
+        fmt::format("the AZURE_STORAGE_* variables are for the account {}, not {}", go_quote(account), url.account));
+  std::string suffix = connection_setting(connection, "EndpointSuffix"), endpoint = url.endpoint;
+  fill_in(suffix, {"core.windows.net"});
+  fill_in(endpoint, {setting("BlobEndpoint", "AZURE_STORAGE_SERVICE_ENDPOINT"),
+                     fmt::format("https://{}.blob.{}", url.account, suffix)});
+  return AzureSettings{{*key, sas}, endpoint};
 }
 
 size_t count_occurrences(std::string_view text, std::string_view part) {
@@ -49,24 +87,51 @@ class AzureStore final : public RemoteStore {
       : RemoteStore(std::move(url), parts), endpoint_(std::move(endpoint)), credentials_(std::move(credentials)) {}
 
   std::unique_ptr<RemoteStore> clone() const override {
-    return std::make_unique<AzureStore>(url_, endpoint_, credentials_, parts_);
+    auto other = std::make_unique<AzureStore>(url_, endpoint_, credentials_, parts_);
+    other->clock_offset_ = clock_offset_;
+    return other;
   }
 
   absl::StatusOr<std::vector<std::string>> list(const std::string& directory) override {
+    return list_blobs(directory, "");
+  }
+
+  // An account with a hierarchical namespace has soft deletion, but refuses to list versions.
+  absl::StatusOr<std::vector<std::string>> list_with_deleted(const std::string& directory) override {
+    auto names = list_blobs(directory, "deleted,versions");
+    const bool is_refused = !names.ok() && (http_.last_status() == 400 || http_.last_status() == 409);
+    return is_refused ? list_blobs(directory, "deleted") : names;
+  }
+
+  // With a hierarchical namespace, directories outlive their blobs.
+  absl::Status remove(const std::vector<std::string>& names) override {
+    RETURN_IF_ERROR(RemoteStore::remove(names));
+    std::string directory = names.empty() ? "." : env::parent_of(names.back());
+    for (; directory != "."; directory = env::parent_of(directory)) {
+      const auto rest = list(directory + "/");
+      if (!rest.ok() || !rest->empty() || !attempt({"DELETE", url_.prefix + directory}).ok()) break;
+    }
+    return absl::OkStatus();
+  }
+
+ private:
+  absl::StatusOr<std::vector<std::string>> list_blobs(const std::string& directory, const std::string& include) {
     const std::string prefix = url_.prefix + directory;
     std::set<std::string> names;
-    const auto visit = [&](const XmlTexts& page, Query& query) {
-      for (const char* path : {"/Blobs/Blob/Name", "/Blobs/BlobPrefix/Name"}) add_names(page.all(path), prefix, names);
+    const auto visit = [&](const XmlTexts& page, Query& query) -> absl::StatusOr<bool> {
+      for (const char* path : {"/Blobs/Blob/Name", "/Blobs/BlobPrefix/Name"})
+        RETURN_IF_ERROR(add_names(page.all(path), prefix, names));
+      if (page.contains("/Containers")) return failed_precondition("this is a list of containers; check the endpoint");
       query["marker"] = page.first("/NextMarker");
       return !query["marker"].empty();
     };
     Query query{{"restype", "container"}, {"comp", "list"}, {"delimiter", "/"}, {"maxresults", "1000"}};
     if (!prefix.empty()) query["prefix"] = prefix;
-    RETURN_IF_ERROR(visit_pages({.query = query}, "EnumerationResults", visit));
+    if (!include.empty()) query["include"] = include;
+    RETURN_IF_ERROR(visit_pages({.query = query, .roots = {"EnumerationResults"}}, visit));
     return std::vector(names.begin(), names.end());
   }
 
- private:
   absl::Status put_whole(const std::string& key, std::string_view bytes) override {
     return put({"PUT", key, {}, {{"x-ms-blob-type", "BlockBlob"}}, bytes});
   }
@@ -80,7 +145,7 @@ class AzureStore final : public RemoteStore {
   absl::Status join_parts(const UploadState& upload) override {
     const std::string body =
         fmt::format(R"(<?xml version="1.0" encoding="utf-8"?><BlockList>{}</BlockList>)", upload.xml);
-    return put({"PUT", upload.key, {{"comp", "blocklist"}}, {}, body, upload.parts * kBytesPerSecondMin});
+    return put({"PUT", upload.key, {{"comp", "blocklist"}}, {}, body, {}, time_to_join(upload)});
   }
 
   absl::Status put(const Request& request) {
@@ -90,7 +155,7 @@ class AzureStore final : public RemoteStore {
                    "the response isn't 201 Created; check the endpoint");
   }
 
-  absl::Status remove_batch(std::span<const std::string> names) override {
+  absl::StatusOr<std::string> remove_batch(std::span<const std::string> names) override {
     const std::string boundary = fmt::format("batch_00000000-0000-4000-8000-{:012x}", parts_.random.next() >> 16);
     std::string body;
     for (size_t i = 0; i < names.size(); ++i) {
@@ -105,11 +170,13 @@ class AzureStore final : public RemoteStore {
     }
     body += fmt::format("--{}--\r\n", boundary);
     const http::HttpFields fields = {{"content-type", "multipart/mixed; boundary=" + boundary}};
-    const auto response = call({"POST", "", {{"restype", "container"}, {"comp", "batch"}}, fields, body, 1 << 20});
+    const auto response =
+        call({"POST", "", {{"restype", "container"}, {"comp", "batch"}}, fields, body, {}, std::chrono::seconds(10)});
     RETURN_IF_ERROR(response.status());
     const size_t gone = count_occurrences(response->body, "\nHTTP/1.1 202") +
                         count_occurrences(response->body, "\nx-ms-error-code: BlobNotFound");
-    return gone == names.size() ? absl::OkStatus() : failed_precondition("the batch hasn't deleted all blobs");
+    if (gone == names.size()) return "";
+    return failed_precondition("the batch hasn't deleted all blobs");  // single requests will tell why
   }
 
   absl::StatusOr<ServiceUrl> address(const Request& request, http::HttpClientRequest& sent) override {
@@ -121,7 +188,7 @@ class AzureStore final : public RemoteStore {
   absl::Status authorize(const Request& request, http::HttpClientRequest& sent) {
     std::string path = endpoint_.path + "/" + url_.bucket, query = encode_query(request.query);
     if (!request.key.empty()) path += "/" + uri_encode(request.key, Slashes::kept);
-    const absl::Time now = absl::FromUnixNanos(parts_.clock.unix_nanoseconds());
+    const absl::Time now = absl::FromUnixNanos(server_time());
     sent.fields.emplace_back("x-ms-date", absl::FormatTime("%a, %d %b %Y %H:%M:%S GMT", now, absl::UTCTimeZone()));
     if (!credentials_.key.empty()) {
       sign_with_key(path, request.query, sent);
@@ -153,7 +220,9 @@ class AzureStore final : public RemoteStore {
   // Keeps the previous token if it gets no new one.
   absl::Status refresh_token() {
     const env::Instant now = parts_.clock.now();
-    if (!credentials_.token.empty() && now - credentials_.token_read_at < kAzureTokenRefresh) return absl::OkStatus();
+    was_token_cached_ = !std::exchange(is_token_due_, false) && !credentials_.token.empty() &&
+                        now - credentials_.token_read_at < kAzureTokenRefresh;
+    if (was_token_cached_) return absl::OkStatus();
     credentials_.token_read_at = now;
     const absl::StatusOr<std::string> text = request_token();
     std::string token;
@@ -163,7 +232,7 @@ class AzureStore final : public RemoteStore {
     if (text.ok() && json::JsonReader(*text).object(visit) && !token.empty()) credentials_.token = token;
     if (!credentials_.token.empty()) return absl::OkStatus();
     return credentials_error("Azure (AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN, or an identity)",
-                             text.ok() ? failed_precondition("the response has no token") : text.status());
+                             text.ok() ? absl::UnavailableError("the response has no token") : text.status());
   }
 
   absl::StatusOr<std::string> request_token() {
@@ -190,52 +259,38 @@ class AzureStore final : public RemoteStore {
                               .body = encode_query(form)});
   }
 
-  absl::StatusCode classify(const http::HttpResponse& response, const XmlTexts& texts,
-                            absl::StatusCode usual) override {
-    const std::string name(response.field("x-ms-error-code").value_or(texts.first("/Error/Code")));
-    if (name == "BlobNotFound") return absl::StatusCode::kNotFound;
-    const bool may_have_expired = response.status == 401 && !credentials_.token.empty();
-    if (may_have_expired) credentials_.token.clear();
-    return may_have_expired || name == "Md5Mismatch" ? absl::StatusCode::kUnavailable : usual;
+  // A token may have expired, or the file with the connection string may have a new key.
+  bool adapt(const http::HttpResponse&, const ServiceError& error) override {
+    if (error.status != 401 && error.status != 403) return false;
+    if (!credentials_.token.empty()) {
+      if (error.status == 401) credentials_.token.clear();
+      is_token_due_ = true;
+      return was_token_cached_;
+    }
+    const absl::StatusOr<AzureSettings> settings = read_azure_settings(url_, parts_);
+    if (!settings.ok()) return false;
+    const AzureCredentials before = std::exchange(credentials_, settings->credentials);
+    return before.key != credentials_.key || before.sas != credentials_.sas;
   }
 
   const ServiceUrl endpoint_;
   AzureCredentials credentials_;
+  bool is_token_due_ = false, was_token_cached_ = false;
 };
 
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<RemoteStore>> open_azure_container(BucketUrl url, const StoreParts& parts) {
-  const ReadVariable& variable = parts.variable;
-  std::string connection = variable("AZURE_STORAGE_CONNECTION_STRING");
-  if (const std::string file = variable("AZURE_STORAGE_CONNECTION_STRING_FILE"); connection.empty() && !file.empty()) {
-    ASSIGN_OR_RETURN(const std::string text, env::read_text_file(parts.files, file, 1 << 20));
-    connection = trim(text);
-    if (connection.empty()) return invalid_argument(fmt::format("{} has no connection string", file));
-  }
-  const auto setting = [&](const char* in_connection, const char* name) {
-    return connection.empty() ? variable(name) : connection_setting(connection, in_connection);
-  };
-  const std::optional<std::string> key = decode_base64(setting("AccountKey", "AZURE_STORAGE_KEY"));
-  const std::string sas(trim(setting("SharedAccessSignature", "AZURE_STORAGE_SAS_TOKEN"), "?"));
-  if (!key) return invalid_argument("the storage account's key isn't base64");
-  if (!std::ranges::all_of(sas, absl::ascii_isgraph)) return invalid_argument("the SAS token must be URL-encoded");
-  if (const std::string account = setting("AccountName", "AZURE_STORAGE_ACCOUNT");
-      !account.empty() && account != url.account)
-    return invalid_argument(
-        fmt::format("the AZURE_STORAGE_* variables are for the account {}, not {}", go_quote(account), url.account));
-  std::string suffix = connection_setting(connection, "EndpointSuffix");
-  fill_in(suffix, {"core.windows.net"});
-  fill_in(url.endpoint, {setting("BlobEndpoint", "AZURE_STORAGE_SERVICE_ENDPOINT"),
-                         fmt::format("https://{}.blob.{}", url.account, suffix)});
-  const absl::StatusOr<ServiceUrl> endpoint = parse_service_url(url.endpoint);
+  ASSIGN_OR_RETURN(const AzureSettings settings, read_azure_settings(url, parts));
+  const absl::StatusOr<ServiceUrl> endpoint = parse_service_url(settings.endpoint);
   RETURN_IF_ERROR(endpoint.status());
   RETURN_IF_ERROR(check_ca_file(url));
-  if (key->empty() && sas.empty() && !is_azure_blob(*endpoint) && url.provider != "azure")
+  if (settings.credentials.key.empty() && settings.credentials.sas.empty() && !is_azure_blob(*endpoint) &&
+      url.provider != "azure")
     return invalid_argument(
         "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN. The token of an Azure identity is sent to this "
         "endpoint only if the URL has provider=azure");
-  return std::make_unique<AzureStore>(std::move(url), *endpoint, AzureCredentials{*key, sas}, parts);
+  return std::make_unique<AzureStore>(std::move(url), *endpoint, settings.credentials, parts);
 }
 
 }  // namespace holdfast::s3

@@ -1,7 +1,9 @@
-// RemoteStore implements what S3 and Azure Blob Storage have in common: retries, ranged reads, paged listings, uploads
-// in parts, and deletion in batches. A subclass supplies its provider's requests and signatures.
+// RemoteStore is the base class of the S3 and Azure Blob Storage clients. It implements retries, range reads, paginated
+// listings, multipart uploads and batch deletes. A subclass supplies its provider's requests and signatures.
 //
-// Unavailable means that a retry may help. A store has one connection, and starts its thread at the first request.
+// A response counts only if it has the form that its request calls for. Unavailable means that a retry may help, and
+// FailedPrecondition that the request was refused, which says nothing about the object. A store has one connection,
+// and starts its thread at the first request.
 #pragma once
 
 #include <set>
@@ -10,6 +12,7 @@
 #include "absl/functional/function_ref.h"
 #include "env/backoff.h"
 #include "s3/s3_store.h"
+#include "s3/service_error.h"
 
 namespace holdfast::s3 {
 
@@ -23,6 +26,7 @@ class RemoteStore : public backup::ObjectStore {
   // Returns a store with its own connection for another thread. It begins with this store's credentials.
   virtual std::unique_ptr<RemoteStore> clone() const = 0;
   void disable_retries() { retries_ = false; }
+  // True once the store has sent a response that was understood, or a credential service has asked for patience.
   bool has_responded() const { return has_responded_; }
   static constexpr env::Backoff kBackoff{std::chrono::milliseconds(120), std::chrono::seconds(4)};
   // Sleeps for the next delay of `backoff`, or until cancel() is called.
@@ -36,7 +40,12 @@ class RemoteStore : public backup::ObjectStore {
     Query query = {};
     http::HttpFields fields = {};
     std::string_view body = {};
-    size_t response_bytes = 0;  // for the timeout
+    // The names that the root element of the response may have; none if no document is expected.
+    std::vector<std::string_view> roots = {};
+    env::Duration work{};  // how much longer than usual the server may be silent
+  };
+  struct Reply : http::HttpResponse {
+    XmlTexts document = {};  // if one was expected. Its paths omit the root element.
   };
   struct UploadState {
     std::string key;
@@ -44,45 +53,53 @@ class RemoteStore : public backup::ObjectStore {
     std::string xml = {};  // lists the parts
     size_t parts = 0;      // including the one that is being sent
   };
-  // A request may take ten seconds, and as long as its bytes need at this rate.
-  static constexpr size_t kBytesPerSecondMin = 100'000;
+  // AWS and Google document "several minutes", and not every store sends white space meanwhile.
+  static env::Duration time_to_join(const UploadState& upload) {
+    return std::chrono::minutes(5) + std::chrono::seconds(upload.parts);
+  }
 
   RemoteStore(BucketUrl url, const StoreParts& parts)
       : url_(std::move(url)), parts_(parts), http_(parts.clock, url_.ca_file) {}
 
   // Adds the target and the credentials to `sent`, and returns the server.
   virtual absl::StatusOr<ServiceUrl> address(const Request& request, http::HttpClientRequest& sent) = 0;
-  // Returns the code of an error response. `usual` follows from its HTTP status alone.
-  virtual absl::StatusCode classify(const http::HttpResponse& response, const XmlTexts& texts,
-                                    absl::StatusCode usual) = 0;
+  // Learns from an error response. Returns true if the request should be repeated at once, with what has changed.
+  virtual bool adapt(const http::HttpResponse& response, const ServiceError& error) = 0;
   virtual absl::Status put_whole(const std::string& key, std::string_view bytes) = 0;
   virtual absl::Status put_part(UploadState& upload, std::string_view bytes) = 0;
   virtual absl::Status join_parts(const UploadState& upload) = 0;
   virtual void abort_upload(const UploadState& upload) {}
-  // Fails if the server refuses the batch or any object in it.
-  virtual absl::Status remove_batch(std::span<const std::string> names) = 0;
+  // Fails if the server refuses the batch. Otherwise returns the error of an object that it hasn't deleted, or "".
+  virtual absl::StatusOr<std::string> remove_batch(std::span<const std::string> names) = 0;
 
-  absl::StatusOr<http::HttpResponse> attempt(const Request& request);
-  absl::StatusOr<http::HttpResponse> call(const Request& request);
-  // Expects a document whose root element's name begins with `root`. The returned paths omit that element.
-  absl::StatusOr<XmlTexts> call_for(const Request& request, const std::string& root);
-  absl::StatusOr<std::string> read_range(Request request, uint64_t offset, size_t size);
+  absl::StatusOr<Reply> attempt(const Request& request);
+  absl::StatusOr<Reply> call(const Request& request);
+  absl::StatusOr<std::string> read_range(const Request& request, uint64_t offset, size_t size);
   // `visit` returns whether another page follows, and changes the query to request it.
-  absl::Status visit_pages(Request request, const std::string& root,
-                           absl::FunctionRef<bool(const XmlTexts& page, Query& query)> visit);
-  // Adds each of the listed `keys` that can be a name in the directory `prefix`.
-  static void add_names(const std::vector<std::string>& keys, const std::string& prefix, std::set<std::string>& names);
+  absl::Status visit_pages(Request request,
+                           absl::FunctionRef<absl::StatusOr<bool>(const XmlTexts& page, Query& query)> visit);
+  // Adds each of the listed `keys` that can be a name in the directory `prefix`. Fails if one is outside of it.
+  static absl::Status add_names(const std::vector<std::string>& keys, const std::string& prefix,
+                                std::set<std::string>& names);
   absl::Status failure(absl::StatusCode code, const Request& request, std::string_view why) const;
+  // For signatures: Unix nanoseconds on the server's clock, if it has rejected this machine's.
+  int64_t server_time() const { return parts_.clock.unix_nanoseconds() + clock_offset_; }
 
   BucketUrl url_;  // the server may correct the region
   const StoreParts parts_;
   BlockingHttp http_;
+  std::string redirect_;      // the Location for the running attempt, or empty
+  int64_t clock_offset_ = 0;  // see server_time()
 
  private:
   class PartUpload;
-  absl::Status check_response(const Request& request, const http::HttpResponse& response);
+  absl::StatusOr<http::HttpResponse> send(const Request& request);
+  absl::StatusOr<Reply> understand(const Request& request, http::HttpResponse response);
+  bool correct_clock(const http::HttpResponse& response, const ServiceError& error);
+  absl::Status remove_some(std::span<const std::string> names);
 
   bool retries_ = true, has_responded_ = false;
+  bool is_slow_ = false;  // the last request has taken longer than the usual limit
 };
 
 enum class StoreAccess : uint8_t { read_only, read_write };

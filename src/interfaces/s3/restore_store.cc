@@ -132,11 +132,8 @@ class PrefetchingStore final : public ReadOnlyStore {
     return with_retries<std::vector<std::string>>([&] { return store_->list(directory); });
   }
 
-  absl::StatusOr<std::vector<std::string>> list_versioned_directories() override {
-    return with_retries<std::vector<std::string>>([&] { return store_->list_versioned_directories(); });
-  }
-  absl::StatusOr<bool> has_deleted_objects(const std::string& directory) override {
-    return with_retries<bool>([&] { return store_->has_deleted_objects(directory); });
+  absl::StatusOr<std::vector<std::string>> list_with_deleted(const std::string& directory) override {
+    return with_retries<std::vector<std::string>>([&] { return store_->list_with_deleted(directory); });
   }
 
   void prefetch(const std::vector<std::string>& names) override {

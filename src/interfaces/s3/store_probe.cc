@@ -10,8 +10,6 @@ namespace holdfast::s3 {
 
 namespace {
 
-constexpr std::string_view kProbeDirectory = "check/";
-
 absl::Status probe_step(std::string_view operation, const absl::Status& status) {
   if (status.ok()) return status;
   return make_status(status.code(), fmt::format("can't {} in the backup's store: {}", operation, message(status)));

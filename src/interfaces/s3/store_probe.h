@@ -5,7 +5,9 @@
 
 namespace holdfast::s3 {
 
-// Writes a small object and one of several parts below "check/", lists them, reads them back, and deletes them. The
+inline constexpr std::string_view kProbeDirectory = "check/";
+
+// Writes a small object and one of several parts in that directory, lists them, reads them back, and deletes them. The
 // error names the operation. Blocks.
 absl::Status probe_store(backup::ObjectStore& store, env::RandomSource& random);
 

@@ -14,8 +14,12 @@ constexpr int64_t kSpacingMin = 1'000'000, kSpacingMax = 1024 * kSpacingMin, kCl
 }  // namespace
 
 ApplyRecorder::ApplyRecorder(const consensus::BackupSource& source, const jobs::TimeKeeper& time,
-                             size_t time_index_entries_max)
-    : source_(source), time_index_entries_max_(time_index_entries_max), time_(time), spacing_(kSpacingMin) {
+                             size_t time_index_entries_max, Index unbroken_from)
+    : source_(source),
+      time_index_entries_max_(time_index_entries_max),
+      time_(time),
+      unbroken_from_(unbroken_from),
+      spacing_(kSpacingMin) {
   source_.apply.set_entry_listener(*this);
 }
 
@@ -32,8 +36,10 @@ void ApplyRecorder::before_request(const raft::Entry& entry) {
   ApplyRules rules{releases.oldest()};
   if (const auto alarm = releases.last_alarm.load(); alarm && rules.release != api::kOwnRelease)
     rules.last_alarm = static_cast<uint8_t>(static_cast<int>(*alarm) + 1);
-  if (time_index_.empty())
+  if (time_index_.empty()) {
     time_index_.push_back({entry.index - 1, {0, source_.machine.store()->current_revision()}, rules});
+    if (!unbroken_from() || unbroken_from() > entry.index) unbroken_from_ = entry.index;
+  }
   if (rules != open_.rules) close_time_index_entry();
   // The time is taken before any client has its response.
   if (!open_.index) open_ = {.restore_point = {read_time(true)}, .rules = rules};
@@ -61,6 +67,7 @@ void ApplyRecorder::add_time_index_entry(const TimeIndexEntry& next) {
 }
 
 void ApplyRecorder::on_installed(Index index) {
+  unbroken_from_ = index + 1;
   time_index_.clear();
   open_ = {};
   last_index_ = Index(0);

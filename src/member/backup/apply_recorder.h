@@ -5,6 +5,7 @@
 // It must be created before the member starts, and live until the member's executors have stopped. Thread-safe.
 #pragma once
 
+#include <atomic>
 #include <deque>
 #include <vector>
 
@@ -18,7 +19,8 @@ class ApplyRecorder final : private consensus::EntryListener {
  public:
   // The time index has a resolution of one millisecond, which is coarsened to a second while more than `time_index_entries_max`
   // entries await upload. Beyond that, the oldest lose their times.
-  ApplyRecorder(const consensus::BackupSource& source, const jobs::TimeKeeper& time, size_t time_index_entries_max);
+  ApplyRecorder(const consensus::BackupSource& source, const jobs::TimeKeeper& time, size_t time_index_entries_max,
+                Index unbroken_from);
 
   // The member's apply progress at one moment.
   struct Capture {
@@ -32,6 +34,9 @@ class ApplyRecorder final : private consensus::EntryListener {
   void capture(bool with_snapshot, UniqueFunction<void(Capture)> done);
   // Discards the time index up to `uploaded`, and lets the WAL be purged up to there.
   void release(Index uploaded);
+  // The first request that the member has applied since its last received snapshot, or the entry after that snapshot;
+  // 0: none yet. It begins with the constructor's argument, which comes from an earlier process.
+  Index unbroken_from() const { return unbroken_from_; }
   // Proposes a request that changes nothing.
   void propose_heartbeat();
 
@@ -46,6 +51,7 @@ class ApplyRecorder final : private consensus::EntryListener {
   const consensus::BackupSource source_;
   const size_t time_index_entries_max_;
   const jobs::TimeKeeper& time_;
+  std::atomic<Index> unbroken_from_;
 
   // Used on the apply executor.
   std::deque<TimeIndexEntry> time_index_;

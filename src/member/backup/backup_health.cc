@@ -19,8 +19,9 @@ BackupHealth::BackupHealth(const cluster::Environment& environment, env::Duratio
                                                   "Size of the objects that this member has uploaded.")),
       failures_(environment.metrics.counter("holdfast_backup_failures_total",
                                             "Failed attempts to read, extend or prune the backup.")),
-      losses_(environment.metrics.counter("holdfast_backup_losses_total",
-                                          "Times that this member has found missing or corrupt backup objects.")) {
+      losses_(environment.metrics.counter(
+          "holdfast_backup_losses_total",
+          "Times that this member has found a gap, or missing or corrupt objects, in the backup.")) {
   environment.metrics.gauge("holdfast_backup_interval_seconds", "The value of --backup-interval.")
       .set(env::in_seconds(interval));
 }
@@ -44,7 +45,7 @@ bool BackupHealth::fails(Work work) const {
 
 void BackupHealth::report_loss(const absl::Status& status) {
   losses_.increment();
-  log_.warn("the backup has lost an object; uploading a new snapshot", {{"error", message(status)}});
+  log_.warn("the backup has lost restore points, and continues from a new snapshot", {{"error", message(status)}});
 }
 
 void BackupHealth::set_restorable_until(env::Instant time) {

@@ -5,6 +5,7 @@
 #include "absl/strings/numbers.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "recovery/new_cluster.h"
 
 namespace holdfast::backup {
 
@@ -58,6 +59,20 @@ absl::Status fill_timeline(ObjectStore& store, const RepositoryKeys& keys, Store
   timeline.recent_logs = std::move(logs->objects);
   timeline.foreign = std::max(snapshots->foreign, logs->foreign);
   return absl::OkStatus();
+}
+
+// An expired snapshot that the store has refused to delete outlives its log.
+void drop_leftover_snapshots(ObjectStore& store, const Repository& repository, StoredTimeline& timeline) {
+  Objects& snapshots = timeline.snapshots;
+  if (snapshots.empty()) return;
+  const ObjectInfo* const needed =
+      oldest_needed_snapshot(snapshots, {timeline.last_time(), timeline.head()->uptime}, repository.manifest.retention);
+  if (needed == nullptr || needed == snapshots.data()) return;
+  const Index first = needed->end.index;
+  const auto logs = list_logs(store, repository.keys, timeline, snapshots.front().sequence, needed->sequence);
+  if (logs.ok())
+    std::erase_if(snapshots,
+                  [&](const ObjectInfo& each) { return end_of_chain(logs->objects, each.end.index) < first; });
 }
 
 }  // namespace
@@ -126,7 +141,7 @@ StoredTimeline list_timeline(ObjectStore& store, const RepositoryKeys& keys, con
 Catalog read_catalog(ObjectStore& store, const Repository& repository) {
   Catalog catalog;
   for (const Timeline& info : repository.manifest.timelines)
-    catalog.push_back(list_timeline(store, repository.keys, info));
+    drop_leftover_snapshots(store, repository, catalog.emplace_back(list_timeline(store, repository.keys, info)));
   return catalog;
 }
 
@@ -184,23 +199,39 @@ Objects choose_snapshots(const StoredTimeline& timeline, const RestoreTarget& ta
   return usable;
 }
 
-Revision revision_after(const Catalog& catalog) {
-  constexpr int64_t kUnsavedRevisionsMax = 1'000'000'000;
+namespace {
+
+Revision highest_revision(const Catalog& catalog) {
   Revision highest;
   for (const StoredTimeline& each : catalog)
     highest =
         std::max({highest, each.info.first_revision, each.head() != nullptr ? each.head()->reached.revision : highest});
-  return highest + kUnsavedRevisionsMax;
+  return highest;
+}
+
+int64_t newest_time(const Catalog& catalog, const Manifest& manifest) {
+  int64_t newest = manifest.created;
+  for (const StoredTimeline& each : catalog)
+    if (!each.info.has_ended) newest = std::max(newest, each.last_time());
+  return newest;
+}
+
+}  // namespace
+
+Revision revision_after(const Catalog& catalog, const Manifest& manifest) {
+  const Revision highest = highest_revision(catalog);
+  return std::min(highest + recovery::kLostRevisionsMax,
+                  recovery::revision_after_restore(highest, newest_time(catalog, manifest)));
 }
 
 Revision revision_for_restore(const Catalog& catalog, const Manifest& manifest, int64_t now, uint64_t random) {
   constexpr uint64_t kRandomRange = uint64_t{1} << 46;  // 128 such restores stay within JavaScript's integers
-  constexpr int64_t kSkewMax = env::Duration(std::chrono::seconds(1)).count();
-  int64_t newest = manifest.created;
-  for (const StoredTimeline& each : catalog)
-    if (!each.info.has_ended) newest = std::max(newest, each.last_time());
-  const int64_t age = (std::max(now, newest) - manifest.created) / 1000;
-  return revision_after(catalog) + age + (now + kSkewMax < newest ? static_cast<int64_t>(random % kRandomRange) : 0);
+  constexpr int64_t kSkewMax = env::Duration(std::chrono::minutes(1)).count();
+  const int64_t newest = newest_time(catalog, manifest);
+  const Revision first = std::max(revision_after(catalog, manifest),
+                                  recovery::revision_after_restore(highest_revision(catalog), std::max(now, newest)));
+  return now + kSkewMax < newest ? first + recovery::kLostRevisionsMax + static_cast<int64_t>(random % kRandomRange)
+                                 : first;
 }
 
 bool has_expired(Timestamp then, Timestamp now, env::Duration retention) {

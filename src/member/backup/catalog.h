@@ -67,11 +67,10 @@ absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, co
 // Returns the snapshots from which a replay may reach `target`, the best first.
 Objects choose_snapshots(const StoredTimeline& timeline, const RestoreTarget& target);
 
-// Returns a revision above all that clients of these timelines may have seen.
-Revision revision_after(const Catalog& catalog);
-// Returns the first revision of a restored cluster. It must also differ from those of earlier restores, which the
-// repository may know nothing about. So it grows by a million each second. If `now` is before a time in the backup, as
-// on a machine that boots with a fixed date, it is derived from `random` instead.
+// Returns the lowest revision that an operator may choose for a restored cluster.
+Revision revision_after(const Catalog& catalog, const Manifest& manifest);
+// Returns the first revision of a restored cluster: recovery::revision_after_restore(), as for every other kind of
+// restore. If `now` is far before a time in the backup, as on a machine that boots with a fixed date, `random` is added.
 Revision revision_for_restore(const Catalog& catalog, const Manifest& manifest, int64_t now, uint64_t random);
 
 // True if both clocks say that `then` is at least `retention` ago.

@@ -119,10 +119,12 @@ absl::StatusOr<std::vector<History>> list_histories(ObjectStore& store, const st
 }
 
 absl::StatusOr<bool> has_deleted_history(ObjectStore& store) {
-  ASSIGN_OR_RETURN(const auto directories, store.list_versioned_directories());
-  for (const std::string& name : directories) {
+  const auto directories = store.list_with_deleted("");
+  if (absl::IsUnimplemented(directories.status())) return false;
+  RETURN_IF_ERROR(directories.status());
+  for (const std::string& name : *directories) {
     if (!is_history_name(name)) continue;
-    ASSIGN_OR_RETURN(const bool has_deleted, store.has_deleted_objects(object_directory(name, ObjectKind::snapshot)));
+    ASSIGN_OR_RETURN(const bool has_deleted, has_deleted_objects(store, object_directory(name, ObjectKind::snapshot)));
     if (has_deleted) return true;
   }
   return false;

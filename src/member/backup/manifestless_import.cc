@@ -326,7 +326,7 @@ class HistoryImport {
 absl::StatusOr<Repository> open_target(const BackupImport& import, int64_t created) {
   ASSIGN_OR_RETURN(const auto root, import.target.list(""));
   absl::StatusOr<Repository> found = read_repository(import.target, root, import.keys);
-  if (absl::IsNotFound(found.status())) found = new_repository(import.keys, created, import.random);
+  if (is_vacant(found.status())) found = new_repository(import.keys, created, import.random);
   if (!found.ok() || !found->manifest.timelines.empty()) return found;
   if (std::exchange(found->manifest.format, Manifest::kUnfinishedImport) != Manifest::kUnfinishedImport)
     RETURN_IF_ERROR(update_repository(import.target, *found, import.keys, import.random));

@@ -87,8 +87,12 @@ struct ObjectInfo {
                                          const std::string& file);
 };
 
-// True if the object is corrupt, missing, archived or the like, as opposed to an outage or a full disk.
+// True if the store has shown that the object is corrupt, missing or archived. No other error says anything about it.
 inline bool is_unusable(const absl::Status& status) {
+  return absl::IsDataLoss(status) || absl::IsNotFound(status) || status.code() == kArchived;
+}
+// True if waiting won't help, but using other objects may: the object is unusable, or the request was refused.
+inline bool is_final(const absl::Status& status) {
   return !status.ok() && !absl::IsUnavailable(status) && !absl::IsCancelled(status) &&
          !absl::IsResourceExhausted(status);
 }
@@ -97,8 +101,9 @@ class ObjectWriter {
  public:
   static absl::StatusOr<ObjectWriter> create(ObjectStore& store, const RepositoryKeys& keys, const std::string& name,
                                              env::SecretRandom& random);
-  absl::Status write_frame(std::string_view bytes);  // must not be empty; a large one is split
-  absl::Status finish();                             // makes the object durable
+  void expect(uint64_t bytes) { upload_->expect(bytes + bytes / 100); }  // of all frames; call it before the first
+  absl::Status write_frame(std::string_view bytes);                      // must not be empty; a large one is split
+  absl::Status finish();                                                 // makes the object durable
   uint64_t stored_bytes() const { return stored_bytes_; }
 
  private:

@@ -50,11 +50,12 @@ class DirectoryStore final : public ObjectStore {
   }
 
   absl::Status remove(const std::vector<std::string>& names) override {
+    absl::Status result;
     for (const std::string& name : names) {
       RETURN_IF_ERROR(check_running());
-      RETURN_IF_ERROR(remove_file(name));
+      result.Update(remove_file(name));
     }
-    return absl::OkStatus();
+    return result;
   }
 
   void cancel() override { cancelled_ = true; }
@@ -131,6 +132,15 @@ absl::Status put_object(ObjectStore& store, const std::string& name, std::string
   RETURN_IF_ERROR(upload.status());
   RETURN_IF_ERROR((*upload)->write(bytes));
   return (*upload)->finish();
+}
+
+// In this order, an object that is written meanwhile doesn't look deleted.
+absl::StatusOr<bool> has_deleted_objects(ObjectStore& store, const std::string& directory) {
+  const auto all = store.list_with_deleted(directory);
+  if (all.ok() ? all->empty() : absl::IsUnimplemented(all.status())) return false;
+  RETURN_IF_ERROR(all.status());
+  ASSIGN_OR_RETURN(const std::vector<std::string> live, store.list(directory));
+  return !std::ranges::includes(live, *all);
 }
 
 std::unique_ptr<ObjectStore> open_directory_store(env::FileSystem& files, env::RandomSource& random, std::string path) {

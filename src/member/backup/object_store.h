@@ -18,6 +18,8 @@ namespace holdfast::backup {
 
 inline constexpr size_t kRangeBytes = 8 << 20;  // so that a broken connection repeats little
 inline constexpr size_t kNameBytesMax = 220;    // of one segment of a name
+// The error for reading an object that exists, but must be brought back from an archive first.
+inline constexpr absl::StatusCode kArchived = absl::StatusCode::kAborted;
 
 class ObjectStore {
  public:
@@ -25,6 +27,8 @@ class ObjectStore {
   class Upload {
    public:
     virtual ~Upload() = default;
+    // A hint, before much has been written: the object won't be larger than this.
+    virtual void expect(uint64_t bytes) {}
     virtual absl::Status write(std::string_view bytes) = 0;
     // Makes the object durable. Callers never use a name twice, so a store needs no conditional writes.
     virtual absl::Status finish() = 0;
@@ -38,13 +42,14 @@ class ObjectStore {
   // Returns the objects and directories directly in `directory`, sorted and without slashes. `directory` is empty or
   // ends with a slash. One that doesn't exist is empty.
   virtual absl::StatusOr<std::vector<std::string>> list(const std::string& directory) = 0;
-  // Deletes objects, with few requests if the store can. Missing ones are no error. May stop at the first error.
+  // Deletes objects, with few requests if the store can. Missing ones are no error. An object that can't be
+  // deleted doesn't protect the others.
   virtual absl::Status remove(const std::vector<std::string>& names) = 0;
-  // True if `directory` of a versioned bucket has had objects that are now deleted; false if the store doesn't tell.
-  virtual absl::StatusOr<bool> has_deleted_objects(const std::string& directory) { return false; }
-  // Returns the directories in the root of a versioned bucket, including those whose objects are all deleted; none if
-  // the store doesn't tell.
-  virtual absl::StatusOr<std::vector<std::string>> list_versioned_directories() { return std::vector<std::string>(); }
+  // Like list(), but includes the deleted objects that the store remembers. Unimplemented only if it is certain that
+  // the store can't list them.
+  virtual absl::StatusOr<std::vector<std::string>> list_with_deleted(const std::string& directory) {
+    return absl::UnimplementedError("the store keeps no deleted objects");
+  }
   // A hint that replaces the previous one: the caller will read these objects in this order, each from its beginning
   // and in ranges of kRangeBytes.
   virtual void prefetch(const std::vector<std::string>& names) {}
@@ -56,6 +61,8 @@ class ObjectStore {
 inline constexpr std::string_view kPartialSuffix = ".partial-";
 
 absl::Status put_object(ObjectStore& store, const std::string& name, std::string_view bytes);
+// True if the store remembers a deleted object in `directory`.
+absl::StatusOr<bool> has_deleted_objects(ObjectStore& store, const std::string& directory);
 
 // Returns a store that keeps its objects as files under `path`. It never creates that directory, because a mount may be
 // missing; calls then fail with FailedPrecondition. Writes fail with ResourceExhausted when the disk is

@@ -13,6 +13,9 @@ namespace {
 
 using Action = OwnershipDecision::Action;
 
+// The store may return later for the member that can close a gap. Meanwhile, no newer write is backed up either.
+constexpr int kPeerWaitIntervals = 4 * kSilenceIntervals;
+
 constexpr std::string_view kLacksWrites =
     "the backup has writes that this cluster lacks, because a copy of the cluster has run, or disks were rolled back";
 
@@ -116,15 +119,18 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
                          "another repository has replaced this cluster's at --backup-url; check the mount");
   if (manifest.timelines.empty()) return {Action::replace, "", "first"};
 
-  const bool is_silent =
-      evidence.silence / kSilenceIntervals >= std::max(manifest.owner.interval, evidence.self.interval);
+  const env::Duration interval = std::max(manifest.owner.interval, evidence.self.interval);
+  const bool is_silent = evidence.silence / kSilenceIntervals >= interval;
   const Timeline* const own = own_timeline(manifest, record);
   if (own == nullptr && is_restored) return after_restore(manifest, evidence, is_silent);
   if (record.is_disowned && record.repository == manifest.id) return not_the_owner(Action::refuse, kLacksWrites);
   if (own == nullptr || own->is_revoked) return not_the_owner(Action::wait, "the backup belongs to another cluster");
-  if (!own->has_ended && match_of(own->name) == Match::unknown)
+  if (!own->has_ended && match_of(own->name) == Match::unknown) {
+    if (evidence.peer_has_entries && evidence.silence / kPeerWaitIntervals < interval)
+      return pause_because("this member is waiting for another one to upload the writes that only its WAL has");
     return is_silent ? OwnershipDecision{Action::succeed, own->name, "gap"}
                      : pause_because("this member's WAL doesn't reach back to the end of the backup");
+  }
   // An old copy must not get a say, but a cluster that was taken for dead or was overtaken by its twin must.
   if (evidence.has_seen_own_writes || match_of(record.timeline) == Match::same)
     return {Action::contest, record.timeline, "conflict"};

@@ -39,6 +39,7 @@ struct BackupRecord {
   std::string location = {};  // BackupOptions::locate() at the last start
   // The data has been moved, copied or forced into a new cluster, and no unmoved peer has been seen since.
   bool may_be_copy = false;
+  Index unbroken_from = {};  // see ApplyRecorder
 
   // Notes that this may be a copy of the member that wrote the record. Its attempt may then be the original's.
   void suspect_copy() {
@@ -51,7 +52,8 @@ struct BackupRecord {
              .repository = own_repository,
              .timeline = own_timeline,
              .peer_urls = urls,
-             .location = location};
+             .location = location,
+             .unbroken_from = unbroken_from};
   }
   // True if the member has seen its cluster own the repository, and is still where it was then.
   bool is_confirmed() const { return !peer_urls.empty() && !may_be_copy; }
@@ -60,6 +62,7 @@ struct BackupRecord {
     visit("store", self.store), visit("repository", self.repository), visit("timeline", self.timeline);
     visit("peerURLs", self.peer_urls), visit("isDisowned", self.is_disowned), visit("origin", self.origin);
     visit("attempt", self.attempt), visit("location", self.location), visit("mayBeCopy", self.may_be_copy);
+    visit("unbrokenFrom", self.unbroken_from);
   }
 };
 // A missing or malformed file gives an empty record.
@@ -91,6 +94,7 @@ struct OwnershipEvidence {
   bool adopts = false;                        // on an operator's command
   env::Duration silence{};                    // for how long the member has watched without seeing a new object
   int changes = 0;                            // how often it has seen one that is newer than its restore
+  bool peer_has_entries = false;              // a running member's WAL reaches back to the end of the backup
 };
 struct OwnershipDecision {
   enum class Action : uint8_t {

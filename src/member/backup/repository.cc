@@ -21,6 +21,7 @@ namespace {
 constexpr size_t kManifestsTriedMax = 100, kDirectoriesTriedMax = 100;
 constexpr uint64_t kGenerationsKept = 10;
 constexpr std::string_view kImportCommand = "`holdfastutl backup import`";
+constexpr std::string_view kMayBeDeleted = "the store lists no backup, but doesn't tell whether one was deleted";
 
 // "manifest/000000000007-NONCE-MAC", or "manifest/000000000007-NONCE-claim-MAC".
 struct ManifestName {
@@ -126,8 +127,12 @@ absl::StatusOr<Repository> read_newest(ObjectStore& store, std::vector<ManifestN
   std::ranges::stable_sort(names, std::greater(), &ManifestName::generation);
   std::vector<absl::Status> errors;
   for (const ManifestName& name : names) {
+    // Only its copy can stand in for a manifest that the store fails to return.
+    if (const auto outage = std::ranges::find_if(errors, absl::IsUnavailable);
+        outage != errors.end() && names[static_cast<size_t>(outage - errors.begin())].name != name.name)
+      return *outage;
     absl::StatusOr<Repository> found = read_manifest(store, name, keys, trust);
-    if (absl::IsUnavailable(found.status()) || absl::IsCancelled(found.status())) return found;
+    if (absl::IsCancelled(found.status())) return found;
     if (!found.ok()) {
       errors.push_back(found.status());
       if (errors.size() == kManifestsTriedMax) break;
@@ -142,13 +147,24 @@ absl::StatusOr<Repository> read_newest(ObjectStore& store, std::vector<ManifestN
     }
     return found;
   }
-  return errors.empty() ? absl::NotFoundError("there is no backup at this URL") : errors.front();
+  if (errors.empty()) return absl::NotFoundError("there is no manifest");
+  if (const auto outage = std::ranges::find_if(errors, absl::IsUnavailable); outage != errors.end()) return *outage;
+  // While a manifest couldn't be read, the repository isn't known to be lost.
+  const auto unread = std::ranges::find_if(
+      errors, [](const absl::Status& each) { return !absl::IsDataLoss(each) && !absl::IsUnauthenticated(each); });
+  return absl::IsDataLoss(errors.front()) && unread != errors.end() ? *unread : errors.front();
 }
 
-absl::Status deleted_backup() {
+// Returns the error for a store without a repository.
+absl::Status explain_vacancy(const absl::StatusOr<bool>& was_deleted) {
+  if (is_final(was_deleted.status()))
+    return failed_precondition(
+        fmt::format("{}. On S3, allow s3:ListBucketVersions: {}", kMayBeDeleted, message(was_deleted.status())));
+  RETURN_IF_ERROR(was_deleted.status());
+  if (!*was_deleted) return absl::NotFoundError("there is no backup at this URL");
   return absl::DataLossError(
       "the backup was deleted, but the bucket has its versions. To restore them, add as-of=TIME to the URL, with a "
-      "time before the deletion");
+      "time before the deletion. On Azure, undelete the blobs instead");
 }
 
 }  // namespace
@@ -172,8 +188,7 @@ bool Manifest::is_contested() const { return std::ranges::count(timelines, false
 absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& keys, Trust trust) {
   ASSIGN_OR_RETURN(const auto root, store.list(""));
   absl::StatusOr<Repository> repository = read_repository(store, root, keys, trust);
-  if (repository.ok() ? !repository->manifest.timelines.empty() : !absl::IsNotFound(repository.status()))
-    return repository;
+  if (repository.ok() ? !repository->manifest.timelines.empty() : !is_vacant(repository.status())) return repository;
   ASSIGN_OR_RETURN(const auto histories, manifestless::list_histories(store, root));
   if (!histories.empty())
     return failed_precondition(
@@ -183,9 +198,12 @@ absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& k
   if (repository.ok() && repository->manifest.format == Manifest::kUnfinishedImport)
     return failed_precondition(
         fmt::format("an import into this URL is unfinished. To continue it, run {} again", kImportCommand));
-  if (repository.ok()) return repository;
-  ASSIGN_OR_RETURN(const bool was_deleted, manifestless::has_deleted_history(store));
-  return was_deleted ? deleted_backup() : repository.status();
+  if (!absl::IsNotFound(repository.status())) return repository;
+  return explain_vacancy(manifestless::has_deleted_history(store));
+}
+
+bool is_vacant(const absl::Status& status) {
+  return absl::IsNotFound(status) || (absl::IsFailedPrecondition(status) && message(status).starts_with(kMayBeDeleted));
 }
 
 bool needs_import(const absl::Status& status) {
@@ -200,17 +218,18 @@ absl::StatusOr<Repository> read_repository(ObjectStore& store, const std::vector
   const auto originals = list_manifests(store);
   RETURN_IF_ERROR(originals.status());
   std::vector<ManifestName> names = *originals;
+  absl::Status refusal;
   for (size_t i = 0; i < std::min(directories.size(), kDirectoriesTriedMax) && names.size() == originals->size(); ++i) {
     const auto copies = list_manifests(store, directories[i] + "/");
-    if (absl::IsUnavailable(copies.status())) return copies.status();
+    if (!is_final(copies.status())) RETURN_IF_ERROR(copies.status());
+    refusal.Update(copies.status());
     if (copies.ok()) names.insert(names.end(), copies->begin(), copies->end());
   }
   absl::StatusOr<Repository> repository = read_newest(store, std::move(names), keys, trust);
-  const absl::StatusOr<bool> was_deleted =
-      absl::IsNotFound(repository.status()) ? store.has_deleted_objects(kManifestDirectory) : false;
-  RETURN_IF_ERROR(was_deleted.status());
-  if (*was_deleted) return deleted_backup();
-  if (absl::IsNotFound(repository.status()) && !directories.empty())
+  if (absl::IsNotFound(repository.status()) || absl::IsDataLoss(repository.status())) RETURN_IF_ERROR(refusal);
+  if (absl::IsNotFound(repository.status()))
+    repository = explain_vacancy(has_deleted_objects(store, kManifestDirectory));
+  if (is_vacant(repository.status()) && !directories.empty())
     return absl::DataLossError(
         fmt::format("the backup has the timeline {}, but no manifest. Check its mount. If it is permanently lost, "
                     "create a new one with `holdfastctl backup adopt`",

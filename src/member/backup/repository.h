@@ -110,6 +110,8 @@ enum class Trust : uint8_t {
 // and FailedPrecondition, for which needs_import() is true, if import_manifestless() must run first.
 absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& keys, Trust trust = Trust::newest);
 bool needs_import(const absl::Status& status);
+// True if the store has no repository now. Unlike NotFound, this includes that it won't tell whether one was deleted.
+bool is_vacant(const absl::Status& status);
 // Like open_repository(), but ignores that an import is needed. `root` is the listing of the store's root.
 absl::StatusOr<Repository> read_repository(ObjectStore& store, const std::vector<std::string>& root,
                                            const UserKeys& keys, Trust trust = Trust::newest);

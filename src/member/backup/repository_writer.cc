@@ -55,7 +55,7 @@ absl::Status RepositoryWriter::list_store() {
   listed_at_ = now();
   const std::string heads_before = std::exchange(watched_.heads, "");  // an outage is no silence
   absl::StatusOr<Repository> found = open_repository(parts_.log.store, inputs.keys);
-  const bool adopts = inputs.action == BackupAction::adopt, is_empty = absl::IsNotFound(found.status());
+  const bool adopts = inputs.action == BackupAction::adopt, is_empty = is_vacant(found.status());
   if (adopts && absl::IsDataLoss(found.status()))
     found = open_repository(parts_.log.store, inputs.keys, Trust::readable);
   if (is_empty && !adopts && inputs.record.repository != 0)
@@ -65,7 +65,7 @@ absl::Status RepositoryWriter::list_store() {
   else if (is_empty || (adopts && absl::IsDataLoss(found.status())))
     found = new_repository(inputs.keys, std::max<int64_t>(parts_.environment.clock.unix_nanoseconds(), 0),
                            parts_.environment.secrets);
-  if (is_unusable(found.status())) parts_.health.set_restorable_until({});
+  if (is_final(found.status())) parts_.health.set_restorable_until({});
   RETURN_IF_ERROR(found.status());
   repository_ = *std::move(found);
   if (repository_.generation == 0 && !is_empty) repository_.highest_generation = UINT64_MAX;  // over the corrupt ones
@@ -136,16 +136,21 @@ absl::Status RepositoryWriter::attach(const Capture& captured, bool is_current) 
   if (!inputs.record.peer_urls.empty() && !cluster::overlap(advertised, inputs.record.peer_urls) &&
       !cluster::overlap(advertised, evidence.self.peer_urls))
     evidence.record.suspect_copy();  // until `member update` stores the new URL
-  for (const StoredTimeline& each : timelines_)
-    if (each.info.cluster == parts_.source.member.cluster_id())
-      evidence.matches[each.info.name] = compare(each, captured);
+  for (const StoredTimeline& each : timelines_) {
+    if (each.info.cluster != parts_.source.member.cluster_id()) continue;
+    evidence.matches[each.info.name] = compare(each, captured);
+    evidence.peer_has_entries |=
+        inputs.peers_from && each.head() != nullptr && inputs.peers_from <= each.head()->end.index;
+  }
   const OwnershipDecision decision = decide_ownership(repository_.manifest, evidence);
+  const bool declines = decision.action == Action::wait || decision.action == Action::refuse;
+  if (is_current || !declines) inputs.is_excluded = declines;
   const auto own =
       std::ranges::find(timelines_, decision.timeline, [](const StoredTimeline& each) { return each.info.name; });
   if (decision.action == Action::resume) return resume(*own, captured);
   if (is_current) parts_.health.set_restorable_until({});
   if (decision.action == Action::refuse) inputs.record.is_disowned = true;
-  if (decision.action == Action::wait || decision.action == Action::refuse) return failed_precondition(decision.reason);
+  if (declines) return failed_precondition(decision.reason);
   if (now() < next_snapshot_ && !evidence.adopts)
     return absl::CancelledError("the last snapshot has failed");  // another member may succeed
   if (repository_.generation == 0 && !inputs.agrees_on_key)
@@ -201,13 +206,14 @@ absl::Status RepositoryWriter::check_base(const StoredTimeline& timeline) {
   if (status.ok() && &head != base && head.name != parts_.appender.head().name)
     status = ObjectReader::check(parts_.log.store, repository_.keys, head.name).status();
   if (status.ok() && base != nullptr) base_ = *base;
-  if (!is_unusable(status)) return status;
+  if (!is_final(status)) return status;
   lose_base(nonce, status);
   return absl::OkStatus();
 }
 
+// An object that the store refuses to return isn't lost, but a new snapshot makes the backup independent of it.
 void RepositoryWriter::lose_base(uint64_t nonce, const absl::Status& status) {
-  parts_.health.report_loss(status);
+  is_unusable(status) ? parts_.health.report_loss(status) : parts_.health.report(Work::audit, status);
   parts_.health.set_restorable_until({});
   parts_.inputs.lost_base = nonce;
   base_.reset();
@@ -357,6 +363,7 @@ absl::Status RepositoryWriter::upload_snapshot(const ObjectInfo& object, const R
   const env::Instant began = now();
   auto writer = ObjectWriter::create(parts_.bulk.store, keys, object.name, parts_.environment.secrets);
   RETURN_IF_ERROR(writer.status());
+  writer->expect(snapshot.bytes());
   std::string piece(std::min<uint64_t>(kPieceBytes, snapshot.bytes()), '\0');
   absl::StatusOr<size_t> size;
   while ((size = snapshot.read(piece)).value_or(0) != 0) RETURN_IF_ERROR(writer->write_frame({piece.data(), *size}));
@@ -430,6 +437,8 @@ absl::Status RepositoryWriter::publish_timeline(const OwnershipDecision& decisio
   RETURN_IF_ERROR(update_repository(parts_.log.store, repository_, parts_.inputs.keys, parts_.environment.secrets));
   record.confirm(manifest.id, child.name, parts_.config.advertise_peer_urls);
   lacks_entries_ = false;
+  if (child.cause == "gap")
+    parts_.health.report_loss(absl::DataLossError("no member's WAL reaches back to the end of the backup"));
   parts_.environment.log.audited(Audited::backup, LogLevel::warn, "began a new timeline of the backup",
                                  {{"timeline", child.name}, {"parent", child.parent}, {"cause", child.cause}});
   return absl::OkStatus();

@@ -27,6 +27,9 @@ struct WriterInputs {
   UserKeys keys = {};      // those of the key file, and earlier ones until the rotation is complete
   bool agrees_on_key = false, agrees_on_retention = false;
   BackupAction action = BackupAction::none;
+  Index peers_from = {};  // the lowest MemberStatus::backup_from of the peers
+  // Set by the writer: it has read the repository, and can't continue it, whatever its WAL seems to have.
+  bool is_excluded = false;
 
   void forget_old_keys(const Repository& repository) {
     if (keys.size() > 1 && !repository.is_unsettled && repository.manifest.key == key_id(keys)) keys.resize(1);

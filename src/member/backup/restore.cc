@@ -90,6 +90,9 @@ class Replayer {
     if (!has_arrived() && last_.end.index < timeline_.head()->end.index)
       return stop_at(missing_log(timeline_.info.name, last_.end.index));
     if (!has_arrived() && !target_.is_latest()) return refuse_time();
+    if (mvcc::Store& store = result_.machine->store();
+        options_.compact_to > std::max(store.compacted_revision(), Revision(0)))
+      RETURN_IF_ERROR(store.compact(options_.compact_to, {}));
     follow_rules({});  // the new cluster has no etcd member
     RETURN_IF_ERROR(result_.machine->close());
     return std::move(result_);
@@ -233,38 +236,41 @@ class Replayer {
 
 absl::StatusOr<Verification> verify_listed(const BackupReader& reader, const StoredTimeline& timeline) {
   Verification result;
-  if (timeline.snapshots.empty()) {
-    result.faults.push_back(!timeline.error.ok()
-                                ? timeline.error
-                                : absl::NotFoundError("a snapshot is missing in " +
-                                                      object_directory(timeline.info.name, ObjectKind::snapshot)));
-    return result;
-  }
-  const auto logs = list_logs(reader.store, reader.keys, timeline, timeline.snapshots.front().sequence);
-  RETURN_IF_ERROR(logs.status());
   const auto note = [&](const absl::Status& status) {
     if (status.ok()) ++result.objects;
-    if (is_unusable(status)) result.faults.push_back(status);
-    return is_unusable(status) ? absl::OkStatus() : status;
+    if (!is_final(status)) return status;
+    is_unusable(status) ? result.faults.push_back(status) : result.refusal.Update(status);
+    return absl::OkStatus();
   };
+  absl::StatusOr<Listing> logs =
+      absl::NotFoundError("a snapshot is missing in " + object_directory(timeline.info.name, ObjectKind::snapshot));
+  if (!timeline.error.ok())
+    logs = timeline.error;
+  else if (!timeline.snapshots.empty())
+    logs = list_logs(reader.store, reader.keys, timeline, timeline.snapshots.front().sequence);
+  if (!logs.ok()) {
+    RETURN_IF_ERROR(note(logs.status()));
+    return result;
+  }
   ObjectInfo last;  // of the last range
   for (const ObjectInfo& snapshot : timeline.snapshots) {
     absl::Status status = read_snapshot(reader, snapshot, nullptr);
     RETURN_IF_ERROR(note(status));
-    if (!status.ok() || snapshot.end.index <= last.end.index) continue;
+    if (is_unusable(status) || snapshot.end.index <= last.end.index) continue;
     last = snapshot;
     const Objects chain = chain_after(logs->objects, snapshot.end.index);
     prefetch_objects(reader.store, chain);
-    for (size_t i = 0; i < chain.size() && status.ok(); ++i) {
+    for (size_t i = 0; i < chain.size() && !is_unusable(status); ++i) {
       RETURN_IF_ERROR(reader.progress(fmt::format("reading object {} of {}", i + 1, chain.size())));
       status = read_link(reader, last, chain[i], logs->objects).status();
       RETURN_IF_ERROR(note(status));
-      if (status.ok()) last = chain[i];
+      if (!is_unusable(status)) last = chain[i];
     }
-    if (status.ok() && last.end.index < timeline.head()->end.index)
+    if (!is_unusable(status) && last.end.index < timeline.head()->end.index)
       result.faults.push_back(missing_log(timeline.info.name, last.end.index));
     result.ranges.emplace_back(snapshot.reached, last.reached);
   }
+  if (!result.refusal.ok()) result.ranges.clear();
   return result;
 }
 
@@ -289,7 +295,11 @@ absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorksp
     }
     Replayer replayer(reader, place, timeline, target, options);
     absl::StatusOr<Restored> restored = replayer.run(snapshot);
-    if (!is_unusable(restored.status()) || (replayer.has_snapshot() && options.from)) return restored;
+    // A store can keep failing for one object. After a second one, it is an outage.
+    const bool may_be_one_object =
+        absl::IsUnavailable(restored.status()) && !replayer.has_snapshot() && first_error.ok();
+    if (!(is_final(restored.status()) || may_be_one_object) || (replayer.has_snapshot() && options.from))
+      return restored;
     first_error.Update(last_error = restored.status());
     if (replayer.has_snapshot()) failed_from = snapshot.end.index;
   }

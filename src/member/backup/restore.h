@@ -47,6 +47,7 @@ struct ReplayOptions {
       {};  // begin with a snapshot before this point, instead of the one nearest the target
   // Called after each entry that creates a revision, before any later compaction.
   std::function<void(mvcc::Store&, const RestorePoint&)> on_revision = {};
+  Revision compact_to = {};  // afterwards, unless the restored store is compacted as far
 };
 
 // Builds the database as of `target` in place.database(). For a target revision, the replay stops right after the entry
@@ -60,10 +61,12 @@ absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorksp
 struct Verification {
   uint64_t objects = 0;  // that are intact
   std::vector<absl::Status> faults;
+  absl::Status refusal;  // the first one. It leaves open what can be restored, so `ranges` is then empty.
   std::vector<std::pair<RestorePoint, RestorePoint>> ranges;  // that can be restored
 };
 // Reads each object from the first snapshot on, and checks that it follows the one before. It applies no entries.
-// Missing and corrupt objects are listed in Verification::faults; the call fails only if the store or `progress` does.
+// Missing and corrupt objects are listed in Verification::faults; the call fails only if the store is unavailable,
+// or `progress` fails.
 absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredTimeline& timeline);
 
 }  // namespace holdfast::backup

@@ -41,7 +41,7 @@ TimelineAudit::Result TimelineAudit::run(const Job& job) {
   if (!job.timeline.foreign.empty())
     result.warning.Update(
         failed_precondition(fmt::format("ignoring {}, which no member has written", go_quote(job.timeline.foreign))));
-  if (absl::Status status = reread(job); is_unusable(status)) result.loss = std::move(status);
+  if (absl::Status status = reread(job); is_final(status)) result.loss = std::move(status);
   return result;
 }
 
@@ -77,8 +77,11 @@ absl::Status TimelineAudit::find_gap(const Job& job) {
   const auto logs = list_logs(store_, job.repository.keys, timeline, middle(at), middle(next));
   RETURN_IF_ERROR(logs.status());
   if (const Objects& objects = logs->objects; !objects.empty()) {
-    const Index end = end_of_chain(
-        objects, std::max(timeline.snapshots.front().end.index, at == 0 ? Index(0) : objects.front().after));
+    // An expired snapshot that can't be deleted outlives its log.
+    const ObjectInfo* const needed =
+        oldest_needed_snapshot(timeline.snapshots, job.now, job.repository.manifest.retention);
+    const Index first = (needed != nullptr ? *needed : timeline.snapshots.front()).end.index;
+    const Index end = end_of_chain(objects, std::max(first, at == 0 ? Index(0) : objects.front().after));
     if (end < objects.back().end.index)
       return absl::DataLossError(
           fmt::format("the log object after entry {} of {} is missing, so some earlier restore points are lost",
@@ -96,33 +99,39 @@ absl::Status TimelineAudit::expire_objects(const Job& job) {
   if (oldest != job.timeline.snapshots.data() && oldest->name != verified_)
     RETURN_IF_ERROR(ObjectReader::check(store_, keys, oldest->name).status());
   verified_ = oldest->name;
-  RETURN_IF_ERROR(remove_up_to(keys, object_directory(oldest->timeline, ObjectKind::snapshot), oldest->end.index - 1));
+  absl::Status result;
+  RETURN_IF_ERROR(
+      remove_up_to(keys, object_directory(oldest->timeline, ObjectKind::snapshot), oldest->end.index - 1, result));
   for (const uint64_t shard : job.timeline.shards)
     if (shard <= oldest->sequence / kShardObjects)
-      RETURN_IF_ERROR(remove_up_to(keys, shard_directory(oldest->timeline, shard), oldest->end.index));
-  expired_before_ = oldest->name;
-  return absl::OkStatus();
+      RETURN_IF_ERROR(remove_up_to(keys, shard_directory(oldest->timeline, shard), oldest->end.index, result));
+  if (result.ok()) expired_before_ = oldest->name;
+  return result;
 }
 
 absl::Status TimelineAudit::remove_timeline(const RepositoryKeys& keys, const std::string& name) {
   const StoredTimeline timeline = list_timeline(store_, keys, {name});
   RETURN_IF_ERROR(timeline.error);
-  RETURN_IF_ERROR(remove_up_to(keys, object_directory(name, ObjectKind::snapshot), Index(UINT64_MAX)));
+  absl::Status result;
+  RETURN_IF_ERROR(remove_up_to(keys, object_directory(name, ObjectKind::snapshot), Index(UINT64_MAX), result));
   for (const uint64_t shard : timeline.shards)
-    RETURN_IF_ERROR(remove_up_to(keys, shard_directory(name, shard), Index(UINT64_MAX)));
+    RETURN_IF_ERROR(remove_up_to(keys, shard_directory(name, shard), Index(UINT64_MAX), result));
   const std::string directory = name + "/" + kManifestDirectory;
   auto copies = store_.list(directory);
   RETURN_IF_ERROR(copies.status());
   std::erase_if(*copies, [&](const std::string& file) { return !keys.has_signed(kManifestDirectory + file); });
   for (std::string& file : *copies) file.insert(0, directory);
-  RETURN_IF_ERROR(store_.remove(*copies));
-  removed_.insert(name);
-  return absl::OkStatus();
+  result.Update(store_.remove(*copies));
+  if (result.ok()) removed_.insert(name);
+  return result;
 }
 
-absl::Status TimelineAudit::remove_up_to(const RepositoryKeys& keys, const std::string& directory, Index last) {
+// Fails only during an outage. Errors that leave other directories a chance go to `result`.
+absl::Status TimelineAudit::remove_up_to(const RepositoryKeys& keys, const std::string& directory, Index last,
+                                         absl::Status& result) {
   const auto listing = list_objects(store_, keys, directory);
-  RETURN_IF_ERROR(listing.status());
+  result.Update(listing.status());
+  if (!listing.ok()) return is_final(listing.status()) ? absl::OkStatus() : listing.status();
   std::vector<std::string> names;
   for (const Objects* objects : {&listing->objects, &listing->partial})
     for (const ObjectInfo& each : *objects)
@@ -131,7 +140,8 @@ absl::Status TimelineAudit::remove_up_to(const RepositoryKeys& keys, const std::
   coverage_probe<"backup.object_expired">();
   log_.audited(Audited::deletion, LogLevel::info, "deleting backup objects that are older than the retention",
                {{"directory", directory}, {"objects", names.size()}});
-  return store_.remove(names);
+  result.Update(store_.remove(names));
+  return absl::OkStatus();
 }
 
 }  // namespace holdfast::backup

@@ -22,7 +22,7 @@ class TimelineAudit {
     int64_t reads;            // how many more objects or MiB it may reread
   };
   struct Result {
-    absl::Status loss;     // of an object that the latest restore point needs
+    absl::Status loss;     // an object that the latest restore point needs is unusable, or can't be read
     absl::Status warning;  // about other objects
   };
   Result run(const Job& job);
@@ -32,7 +32,7 @@ class TimelineAudit {
   absl::Status find_gap(const Job& job);
   absl::Status expire_objects(const Job& job);
   absl::Status remove_timeline(const RepositoryKeys& keys, const std::string& name);
-  absl::Status remove_up_to(const RepositoryKeys& keys, const std::string& directory, Index last);
+  absl::Status remove_up_to(const RepositoryKeys& keys, const std::string& directory, Index last, absl::Status& result);
 
   ObjectStore& store_;
   env::RandomSource& random_;

@@ -6,6 +6,7 @@
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "fmt/format.h"
+#include "jobs/awaitables.h"
 #include "json/struct_codec.h"
 
 namespace holdfast::backup {
@@ -27,8 +28,8 @@ Uploader::Uploader(Parts parts, BackupOptions options)
     : parts_(std::move(parts)),
       options_(std::move(options)),
       health_(parts_.environment, options_.interval),
-      recorder_(parts_.source, parts_.time, options_.time_index_entries_max),
       stored_record_(read_backup_record(parts_.member_files, parts_.config.member_dir())),
+      recorder_(parts_.source, parts_.time, options_.time_index_entries_max, stored_record_.unbroken_from),
       inputs_{.record = stored_record_, .keys = options_.keys},
       appender_({.environment = parts_.environment,
                  .store = parts_.log.store,
@@ -57,12 +58,15 @@ Uploader::Uploader(Parts parts, BackupOptions options)
   const bool is_newly_restored = stored_record_.location.empty() && stored_record_.origin.repository != 0;
   if (inputs_.record.location != stored_record_.location && !is_newly_restored) inputs_.record.suspect_copy();
   publish(false);
-  parts_.source.status = [this] { return json::write_record(peer_state()); };
-  // Until the store has responded, any segment may be needed.
+  parts_.source.describe = [this](cluster::MemberStatus& status) { describe(status); };
+  parts_.source.needed_index = find_oldest_entry();  // until the store has responded, any segment may be needed
+}
+
+// Returns 0 after an error.
+Index Uploader::find_oldest_entry() const {
   NullLogger quiet;
   const auto segments = wal::list_segments(parts_.environment.files, quiet, parts_.source.wal_dir);
-  if (segments.ok() && !segments->empty())
-    parts_.source.needed_index = std::max(segments->front().first_index, Index(1));
+  return segments.ok() && !segments->empty() ? std::max(segments->front().first_index, Index(1)) : Index(0);
 }
 
 void Uploader::start() {
@@ -115,6 +119,8 @@ uint64_t Uploader::rank() const {
 }
 
 void Uploader::publish(bool is_writing) {
+  const bool can_continue = inputs_.record.repository != 0 && !inputs_.is_excluded;
+  const Index oldest_entry = can_continue ? find_oldest_entry() : Index(0);
   const MutexLock lock(mutex_);
   published_ = {.record = inputs_.record,
                 .key = key_id(inputs_.keys),
@@ -127,6 +133,8 @@ void Uploader::publish(bool is_writing) {
                 .lost_base = inputs_.lost_base,
                 .is_contested = is_writing ? writer_.repository().manifest.is_contested() : published_.is_contested};
   published_at_ = parts_.log.executor.now();
+  oldest_entry_ = oldest_entry;
+  if (published_.head) backup_end_ = published_.head;
 }
 
 PeerState Uploader::peer_state() {
@@ -139,6 +147,15 @@ PeerState Uploader::peer_state() {
   return state;
 }
 
+// The appender also reads the entry before the backup's last one.
+void Uploader::describe(cluster::MemberStatus& status) {
+  status.backup = json::write_record(peer_state());
+  const Index unbroken_from = recorder_.unbroken_from();
+  const MutexLock lock(mutex_);
+  status.backup_end = backup_end_;
+  if (oldest_entry_ && unbroken_from) status.backup_from = std::max(oldest_entry_ + 1, unbroken_from);
+}
+
 // --- a round ---
 
 void Uploader::wake() {
@@ -149,30 +166,36 @@ void Uploader::wake() {
 }
 
 void Uploader::begin_round() {
-  env::Executor& lane = parts_.log.executor;
   timer_ = 0;
-  const auto members = parts_.source.member.cluster();
-  std::vector<membership::MemberRecord> others;
-  for (const auto& [id, member] : members->members())
-    if (id != parts_.source.member.member_id()) others.push_back(member);
-  cluster::StatusSurvey survey{lane, parts_.remote, parts_.config.election_timeout()};
+  round_.start(run_round());
+}
+
+env::Async<> Uploader::run_round() {
+  env::Executor& lane = parts_.log.executor;
+  const consensus::MemberInfo& member = parts_.source.member;
+  std::vector<membership::MemberRecord> others = member.cluster()->members_except(member.member_id());
+  const cluster::StatusSurvey survey{lane, parts_.remote, parts_.config.election_timeout()};
   // The first snapshot should have a time.
   if (round_began_ == env::Instant() && !finished_ && parts_.time.confirmed_time() == 0 &&
       lane.now() - writer_seen_ < kStartupWaitMax) {
     // The peers that know the repository may be replaced or moved next.
     if (inputs_.record.repository != 0 && !inputs_.record.may_be_copy) others.clear();
-    return survey.query_members(std::move(others), [this, &lane](const cluster::MemberStatuses& statuses) {
-      read_peers(statuses);
-      publish(false);
-      timer_ = lane.post_after(kStartupPause, [this] { begin_round(); });
-    });
+    read_peers(co_await jobs::query_members(survey, std::move(others)));
+    publish(false);
+    timer_ = lane.post_after(kStartupPause, [this] { begin_round(); });
+    co_return;
   }
   if (round_began_ == env::Instant()) writer_seen_ = lane.now() - kStartupPause;
   round_began_ = lane.now();
   is_woken_ = false;
   is_last_round_ = static_cast<bool>(finished_);
   reload_keys();
-  survey.query_members(std::move(others), [this](const cluster::MemberStatuses& statuses) { choose_role(statuses); });
+  const cluster::MemberStatuses statuses = co_await jobs::query_members(survey, std::move(others));
+  if (member.fence() != consensus::Fence::none)
+    end_writing(failed_precondition(fmt::format("this member is fenced: {}", consensus::describe(member.fence()))));
+  else if (takes_turn(statuses))
+    end_writing(co_await write());
+  end_round();
 }
 
 // New keys take effect once they have been read twice, because another process may be writing the file.
@@ -199,6 +222,7 @@ PeerStates Uploader::read_peers(const cluster::MemberStatuses& statuses) {
   const auto members = parts_.source.member.cluster();
   const std::vector<MemberId> voters = members->voters();
   PeerStates peers;
+  inputs_.peers_from = {};
   int64_t present = std::ranges::count(voters, parts_.source.member.member_id()), silent = 0;
   for (const auto& [id, status] : statuses) {
     const bool runs =
@@ -211,6 +235,10 @@ PeerStates Uploader::read_peers(const cluster::MemberStatuses& statuses) {
                   (record.repository == 0 || peer->record.repository != record.repository)))
       continue;
     present += std::ranges::count(voters, id);
+    if (status->backup_from && (!inputs_.peers_from || status->backup_from < inputs_.peers_from))
+      inputs_.peers_from = status->backup_from;
+    // A member that joins during an outage of the store can learn this only here.
+    if (const MutexLock lock(mutex_); backup_end_ < status->backup_end) backup_end_ = status->backup_end;
     if (status->is_stopping && is_last_round_) peer->is_writing = false;
     learn_from_peer(record, peer->record);
     if (peer->is_writing && writer_.is_attached() &&
@@ -226,32 +254,28 @@ PeerStates Uploader::read_peers(const cluster::MemberStatuses& statuses) {
   return peers;
 }
 
-void Uploader::choose_role(const cluster::MemberStatuses& statuses) {
+// Returns true if this member writes in this round. Otherwise it follows the writer, if there is one.
+bool Uploader::takes_turn(const cluster::MemberStatuses& statuses) {
   const consensus::MemberInfo& member = parts_.source.member;
-  if (member.fence() != consensus::Fence::none)
-    return end_writing(failed_precondition(fmt::format("this member is fenced: {}", describe(member.fence()))));
   if (!peer_state().is_writing) writer_.detach();  // after a pause, others may have written
   PeerStates peers = read_peers(statuses);
   if (!is_last_round_) check_writers(peers);
   const bool was_writing = writer_.is_attached() || writer_.is_beginning();
   const PeerState* const better = better_writer(member.member_id(), {.rank = rank(), .is_writing = was_writing}, peers);
-  const bool is_vacant = better_writer({}, {}, peers) == nullptr, leads = member.leader() == member.member_id();
-  if (was_writing || !is_vacant) writer_seen_ = round_began_;
-  const bool defers = is_vacant && !was_writing && !leads && !is_last_round_ && inputs_.action == BackupAction::none &&
-                      !health_.fails(Work::log) && round_began_ - writer_seen_ < kFollowerGrace * options_.interval;
+  const bool has_no_writer = better_writer({}, {}, peers) == nullptr, leads = member.leader() == member.member_id();
+  if (was_writing || !has_no_writer) writer_seen_ = round_began_;
+  const bool defers = has_no_writer && !was_writing && !leads && !is_last_round_ &&
+                      inputs_.action == BackupAction::none && !health_.fails(Work::log) &&
+                      round_began_ - writer_seen_ < kFollowerGrace * options_.interval;
   if (better != nullptr || defers) {
     writer_.detach();
     refusals_ = 0;
     publish(false);
     if (better != nullptr) follow(*better);
-    return end_round();
+    return false;
   }
   if (!was_writing && !leads) coverage_probe<"backup.follower_takes_over">();
-  if (!writer_.needs_listing()) return write(false);
-  if (const absl::Status status = writer_.list_store(); !status.ok()) return end_writing(status);
-  if (!member.leader() || is_last_round_) return write(false);  // entries are worth saving even without a quorum
-  parts_.source.reader.wait_read({.reply_on = &parts_.log.executor},
-                                 [this](const absl::Status& status) { write(status.ok()); });
+  return true;
 }
 
 void Uploader::follow(const PeerState& writer) {
@@ -265,7 +289,9 @@ void Uploader::follow(const PeerState& writer) {
   inputs_.record.confirm(writer.record.repository, writer.record.timeline, parts_.config.advertise_peer_urls);
   inputs_.has_seen_own_writes = true;
   inputs_.lost_base = writer.lost_base;
+  inputs_.is_excluded = false;
   const MutexLock lock(mutex_);
+  backup_end_ = writer.head;
   published_.record = inputs_.record;
   published_.is_contested = writer.is_contested;
 }
@@ -293,26 +319,32 @@ void Uploader::check_writers(PeerStates& peers) {
 
 absl::Status Uploader::find_object(const std::string& name) {
   const absl::StatusOr<Repository> found = open_repository(parts_.log.store, inputs_.keys);
+  if (is_vacant(found.status())) return absl::NotFoundError(name);
   RETURN_IF_ERROR(found.status());
   inputs_.forget_old_keys(*found);
   return found->keys.has_signed(name) ? parts_.log.store.read(name, 0, 1).status() : absl::NotFoundError(name);
 }
 
-void Uploader::write(bool is_current) {
+env::Async<absl::Status> Uploader::write() {
+  bool is_current = false;
+  if (writer_.needs_listing()) {
+    if (absl::Status listed = writer_.list_store(); !listed.ok()) co_return listed;
+    // Entries are worth saving even without a quorum.
+    if (parts_.source.member.leader() && !is_last_round_)
+      is_current = (co_await jobs::wait_read(parts_.source.reader, {.reply_on = &parts_.log.executor})).ok();
+  }
   const bool keeps_up = is_current || parts_.time.keeps_up();
-  recorder_.capture(
-      writer_.needs_snapshot() && !is_last_round_, [this, is_current, keeps_up](ApplyRecorder::Capture captured) {
-        parts_.log.executor.post([this, is_current, keeps_up, captured = std::move(captured)] {
-          if (!captured.index) {
-            recorder_.propose_heartbeat();
-            return end_writing(absl::CancelledError("this member is starting, or is installing a snapshot"));
-          }
-          const absl::Status status = writer_.write(captured, is_current);
-          if (status.ok() && keeps_up && writer_.is_attached() && health_.state().is_restorable)
-            health_.set_complete_at(round_began_);
-          end_writing(status);
-        });
-      });
+  env::Pending<ApplyRecorder::Capture> capture;
+  recorder_.capture(writer_.needs_snapshot() && !is_last_round_, capture.callback_via(parts_.log.executor));
+  const ApplyRecorder::Capture captured = co_await capture;
+  if (!captured.index) {
+    recorder_.propose_heartbeat();
+    co_return absl::CancelledError("this member is starting, or is installing a snapshot");
+  }
+  const absl::Status status = writer_.write(captured, is_current);
+  if (status.ok() && keeps_up && writer_.is_attached() && health_.state().is_restorable)
+    health_.set_complete_at(round_began_);
+  co_return status;
 }
 
 void Uploader::end_writing(const absl::Status& status) {
@@ -327,10 +359,10 @@ void Uploader::end_writing(const absl::Status& status) {
     next_takeover_ = round_began_ + options_.audit_intervals * options_.interval;
   publish(status.ok() && !is_last_round_);
   is_woken_ = is_woken_ || writer_.needs_snapshot();
-  end_round();
 }
 
 void Uploader::end_round() {
+  inputs_.record.unbroken_from = recorder_.unbroken_from();
   // If this fails, the peers still remember, and the next round tries again.
   if (inputs_.record != stored_record_ &&
       write_backup_record(parts_.member_files, parts_.config.member_dir(), inputs_.record).ok())

@@ -8,6 +8,7 @@
 
 #include "backup/repository_writer.h"
 #include "cluster/remote_cluster.h"
+#include "env/async.h"
 
 namespace holdfast::backup {
 
@@ -51,31 +52,35 @@ class Uploader {
  private:
   void wake();
   void begin_round();
+  env::Async<> run_round();
   void reload_keys();
-  void choose_role(const cluster::MemberStatuses& statuses);
+  bool takes_turn(const cluster::MemberStatuses& statuses);
   PeerStates read_peers(const cluster::MemberStatuses& statuses);
   void follow(const PeerState& writer);
   void check_writers(PeerStates& peers);
   absl::Status find_object(const std::string& name);
-  void write(bool is_current);
+  env::Async<absl::Status> write();
   void end_writing(const absl::Status& status);
   void end_round();
   uint64_t rank() const;
   void publish(bool is_writing);
   PeerState peer_state();
+  void describe(cluster::MemberStatus& status);
+  Index find_oldest_entry() const;
   void finish_request(const absl::Status& status);
 
   const Parts parts_;
   const BackupOptions options_;
   BackupHealth health_;
+  BackupRecord stored_record_;  // used on the log lane
   ApplyRecorder recorder_;
 
   // Used on the log lane.
-  BackupRecord stored_record_;
   WriterInputs inputs_;
   absl::StatusOr<UserKeys> last_read_keys_;
   LogAppender appender_;
   RepositoryWriter writer_;
+  env::Workflow round_;
   env::TimerId timer_ = 0;  // 0 during a round
   env::Instant round_began_, writer_seen_, next_takeover_;
   std::map<MemberId, env::Instant> checked_at_;  // of the peers that write
@@ -86,6 +91,8 @@ class Uploader {
   Mutex mutex_;
   PeerState published_ ABSL_GUARDED_BY(mutex_);
   env::Instant published_at_ ABSL_GUARDED_BY(mutex_);
+  Index backup_end_ ABSL_GUARDED_BY(mutex_);    // see MemberStatus
+  Index oldest_entry_ ABSL_GUARDED_BY(mutex_);  // that the WAL has kept; 0 while the member can't continue a backup
   Request request_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "backup/catalog.h"
+#include "backup/ownership.h"
 #include "base/errors.h"
 #include "base/random.h"
 #include "sim/memory_store.h"
@@ -114,6 +115,32 @@ TEST_F(StoredObjects, NoSuccessfulUpdateIsLost) {
     EXPECT_TRUE(rival_status.ok() && result.day == 1) << step;
     EXPECT_TRUE(!has_succeeded || result.retention == 1h) << step;
   }
+}
+
+TEST_F(StoredObjects, ManifestsThatCantBeReadAreNotLost) {
+  create({});
+  for (auto& [name, bytes] : objects_)
+    if (name.starts_with(kManifestDirectory)) bytes.clear();
+  store_.before_read = [](const std::string& name) {
+    return name.starts_with("1-") ? absl::PermissionDeniedError("denied") : absl::OkStatus();
+  };
+  EXPECT_EQ(message(open_repository(store_, {}, Trust::readable).status()), "denied");
+}
+
+TEST(BackupOwnership, AGapWaitsLongerForAPeerThatCanCloseIt) {
+  const Manifest manifest{.id = 1, .timelines = {{"1-00000000"}}};
+  const auto decide = [&](env::Duration silence, bool peer_has_entries) {
+    return decide_ownership(manifest, {.record = {.repository = 1, .timeline = "1-00000000"},
+                                       .self = {.interval = 1s},
+                                       .matches = {{"1-00000000", Match::unknown}},
+                                       .is_current = true,
+                                       .silence = silence,
+                                       .peer_has_entries = peer_has_entries})
+        .action;
+  };
+  EXPECT_EQ(decide(12s, false), OwnershipDecision::Action::succeed);
+  EXPECT_EQ(decide(47s, true), OwnershipDecision::Action::wait);
+  EXPECT_EQ(decide(48s, true), OwnershipDecision::Action::succeed);
 }
 
 TEST(BackupCatalog, AChainSkipsOverlapsAndEndsAtAGap) {

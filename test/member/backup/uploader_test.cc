@@ -5,6 +5,7 @@
 #include "fmt/format.h"
 #include "gmock/gmock.h"
 #include "json/struct_codec.h"
+#include "recovery/new_cluster.h"
 #include "recovery/user_records.h"
 #include "rpc.pb.h"
 #include "sim/memory_store.h"
@@ -31,8 +32,9 @@ struct SlowPeer : cluster::FakeRemote {
 // A cluster of one member.
 struct BackedUpCluster : member::MemberWorld {
   BackedUpCluster(uint64_t seed, sim::MemoryStore::Objects& objects) : MemberWorld(seed), store(objects) {
-    store.before_read = [this](const std::string&) {
+    store.before_read = [this](const std::string& name) {
       ++requests;
+      if (name == denied) return absl::FailedPreconditionError("denied");
       return is_cut_off ? absl::UnavailableError("down") : absl::OkStatus();
     };
     store.change = [this](const std::function<void()>& request) {
@@ -102,6 +104,7 @@ struct BackedUpCluster : member::MemberWorld {
   BackupOptions options{.interval = 1s, .retention = 1min, .keys = {"key"}, .audit_intervals = 5};
   std::unique_ptr<Uploader> uploader;
   bool is_cut_off = false;
+  std::optional<std::string> denied;  // an object
   int requests = 0, scrub_requests = 0;
 };
 
@@ -232,6 +235,46 @@ TEST_F(Uploading, UsersThatARestoreHasUndoneStayUndone) {
   EXPECT_EQ(restored_users({.revision = Revision(1)}), R"(1: Authentication is disabled. Users: "app".)");
 }
 
+TEST_F(Uploading, AnotherLineageRevivesNoUser) {
+  w.options.retention = other.options.retention = {};
+  w.restart();
+  w.change_user(api::Command::auth_user_add, "leaver");
+  w.put();
+  w.run_for(10s);
+  w.clock.jump_wall(-1h);  // begins a timeline
+  w.run_for(10s);
+  w.change_user(api::Command::auth_user_add, "joiner");
+  w.change_user(api::Command::auth_user_delete, "leaver");
+  w.run_for(30s);
+  other.boot();
+  other.run_for(10s);
+  ASSERT_EQ(other.run(BackupAction::adopt), "");
+  ASSERT_EQ(repository().manifest.timelines.size(), 3);
+  EXPECT_EQ(restored_users({.revision = Revision(2)}), R"(2: Authentication is disabled. Users: "joiner".)");
+
+  other.change_user(api::Command::auth_user_add, "leaver");
+  other.run_for(10s);
+  EXPECT_THAT(restored_users({.revision = Revision(2)}), HasSubstr("began with other users"));
+  for (const char* name : {"a", "b", "c"}) other.change_user(api::Command::auth_user_add, name);
+  other.run_for(10s);
+  EXPECT_THAT(restored_users({.revision = Revision(2)}), HasSubstr("began with other users")) << "more changes";
+}
+
+TEST_F(Uploading, ALineageThatBeginsWithTheSameUsersContinuesThem) {
+  w.options.retention = other.options.retention = {};
+  w.restart();
+  w.put();
+  w.run_for(10s);
+  other.boot();
+  other.put('o');
+  other.run_for(10s);
+  ASSERT_EQ(other.run(BackupAction::adopt), "");
+  other.change_user(api::Command::auth_user_add, "app");
+  ASSERT_EQ(other.run(BackupAction::snapshot), "");
+  ASSERT_EQ(latest().info.parent, "");
+  EXPECT_EQ(restored_users({.revision = Revision(2)}), R"(2: Authentication is disabled. Users: "app".)");
+}
+
 TEST_F(Uploading, ARestartDuringAnOutageKeepsTheLogButRefusesItsTimes) {
   w.options.retention = {};
   w.restart();
@@ -260,6 +303,7 @@ TEST_F(Uploading, AnUnreadableWalCausesOneScrubAndAGap) {
   w.run_for(30s);
   EXPECT_EQ(w.scrub_requests, 1);
   EXPECT_EQ(latest().info.cause, "gap");
+  EXPECT_TRUE(w.log.has("lost restore points"));
   EXPECT_EQ(restored({}), "102");
 }
 
@@ -278,6 +322,91 @@ TEST_F(Uploading, EachLostObjectIsReplaced) {
     EXPECT_TRUE(w.uploader->state().is_restorable);
   }
   EXPECT_THAT(w.uploader->state().warning, HasSubstr("earlier restore points are lost"));
+}
+
+TEST_F(Uploading, ARefusalIsNoLoss) {
+  w.options.retention = {};
+  w.restart();
+  for (int i = 0; i < 3; ++i) w.put(), w.run_for(2s);
+  const StoredTimeline before = latest();
+  const RepositoryKeys keys = repository().keys;
+  w.denied = before.recent_logs[1].name;
+  const Verification found = verify({w.store, keys}, before).value();
+  EXPECT_THAT(found.faults, testing::IsEmpty());
+  EXPECT_THAT(found.ranges, testing::IsEmpty());
+  EXPECT_EQ(message(found.refusal), "denied");
+  EXPECT_EQ(found.objects, before.recent_logs.size()) << "the snapshot, and all other log objects";
+  sim::RestoringMachine machine;
+  EXPECT_EQ(message(restore({w.store, keys}, machine.place(), before, {}).status()), "denied");
+  w.run_for(1min);
+  EXPECT_EQ(latest().snapshots.size(), 2) << "the latest state no longer depends on that object";
+  EXPECT_FALSE(w.log.has("lost restore points"));
+}
+
+TEST_F(Uploading, OneObjectThatKeepsFailingBlocksNoRestore) {
+  w.options.retention = {};
+  w.restart();
+  w.put();
+  ASSERT_EQ(w.run(BackupAction::snapshot), "");
+  const Catalog catalog = read_catalog(store, repository());
+  for (const std::string& failing : {std::string("manifest/"), catalog.back().snapshots.back().name}) {
+    store.before_read = [failing](const std::string& name) {
+      return name.starts_with(failing) ? absl::UnavailableError("HTTP 500") : absl::OkStatus();
+    };
+    EXPECT_EQ(restored({}), "2") << failing;
+  }
+  store.before_read = [](const std::string& name) {
+    return name.empty() ? absl::OkStatus() : absl::UnavailableError("HTTP 500");
+  };
+  EXPECT_TRUE(absl::IsUnavailable(open_repository(store, w.options.keys).status()));
+}
+
+TEST_F(Uploading, AnUndeletableSnapshotNeitherStopsRetentionNorLooksLikeALoss) {
+  w.restart();
+  w.put(), w.run_for(5s);
+  const std::string locked = latest().snapshots.front().name, log = latest().recent_logs.front().name;
+  w.store.change = [&, bytes = objects[locked]](const std::function<void()>& request) {
+    request();
+    return objects.emplace(locked, bytes).second ? absl::FailedPreconditionError("locked") : absl::OkStatus();
+  };
+  w.run_for(200s);
+  EXPECT_FALSE(objects.contains(log));
+  EXPECT_THAT(w.uploader->state().warning, HasSubstr("can't be deleted: locked"));
+  EXPECT_THAT(verify({store, repository().keys}, latest()).value().faults, testing::IsEmpty());
+}
+
+TEST_F(Uploading, ARestoredStoreCanCatchUpWithALaterCompaction) {
+  w.restart();
+  w.put(), w.put();
+  etcdserverpb::CompactionRequest request;
+  request.set_revision(3);
+  w.member->proposer().propose(w.context(), api::Command::compaction, request.SerializeAsString(), [](auto) {});
+  w.run_for(10s);
+  sim::RestoringMachine machine;
+  const auto result = restore({store, repository().keys}, machine.place(), latest(), {.revision = Revision(3)},
+                              {.compact_to = Revision(3)});
+  EXPECT_EQ(result.value().machine->store().hash_kv({}).value(), w.member->info().store()->hash_kv({}).value());
+}
+
+TEST_F(Uploading, AMemberRemembersAcrossARestartThatItCanContinueTheBackup) {
+  const auto status = [this] {
+    cluster::MemberStatus result;
+    w.member->backup_source().describe(result);
+    return result;
+  };
+  w.restart();
+  w.put(), w.run_for(2s);
+  w.is_cut_off = true;
+  const Index end = latest().head()->end.index;
+  w.put(), w.run_for(2s);
+  EXPECT_EQ(status().backup_end, end);
+  w.restart();
+  EXPECT_THAT(status().backup_from, testing::AllOf(testing::Gt(Index(0)), testing::Le(end)));
+  w.is_cut_off = false;
+  other.restart();
+  ASSERT_EQ(other.run(BackupAction::adopt), "");
+  w.run_for(10s);
+  EXPECT_EQ(status().backup_from, Index(0)) << "a cluster that has lost its repository holds up no removal";
 }
 
 TEST_F(Uploading, ALifecycleRuleThatIsShorterThanTheRetentionIsReported) {
@@ -428,8 +557,10 @@ TEST_F(Uploading, RestoresWithAStuckClockGetDifferentRevisions) {
   };
   const int64_t now = w.clock.unix_nanoseconds();
   EXPECT_EQ(revision(now + 1'000'000'000, 1), revision(now, 2) + 1'000'000);
+  EXPECT_EQ(revision(now, 2), recovery::revision_after_restore(Revision(1), now)) << "as for a snapshot";
+  EXPECT_LE(revision(now - 20'000'000'000, UINT64_MAX), revision(now, 0)) << "a clock that is a little behind";
   EXPECT_EQ(revision(0, 1'000'000), revision(0, 0) + 1'000'000);
-  EXPECT_GT(revision(0, 0), revision_after({latest()}));
+  EXPECT_GT(revision(0, 0), revision_after({latest()}, repository().manifest));
 }
 
 TEST_F(Uploading, TwinsMakeTheLatestAmbiguousUntilOneAdopts) {

@@ -53,7 +53,7 @@
 {{- end }}
 {{- with .Values.backup }}
 {{- if .restoreSource }}
-- {name: ETCD_RESTORE_SOURCE, value: {{ quote .restoreSource }}}
+- {name: ETCD_RESTORE_SOURCE, value: {{ include "holdfast.storeUrl" (list .restoreSource .caSecret) }}}
 {{- end }}
 {{- if .restoreKeySecret }}
 - {name: ETCD_RESTORE_KEY_FILE, value: /etc/holdfast/restore-key/key}
@@ -63,7 +63,7 @@
 - {name: ETCD_BACKUP_UNENCRYPTED, value: "true"}
 {{- end }}
 {{- if or .url (and (or .restore .keySecret) (not .restoreSource)) }}
-- {name: ETCD_BACKUP_URL, value: {{ required "backup.url is missing" .url | quote }}}
+- {name: ETCD_BACKUP_URL, value: {{ include "holdfast.storeUrl" (list (required "backup.url is missing" .url) .caSecret) }}}
 - {name: ETCD_BACKUP_INTERVAL, value: {{ quote .interval }}}
 - {name: ETCD_BACKUP_RETENTION, value: {{ quote .retention }}}
 {{- end }}
@@ -77,4 +77,13 @@
 - {name: AWS_CA_BUNDLE, value: /etc/holdfast/backup-ca/ca.crt}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* Takes a list of the URL and backup.caSecret. An azure:// URL ignores AWS_CA_BUNDLE. */}}
+{{- define "holdfast.storeUrl" -}}
+{{- $url := first . -}}
+{{- if and (last .) (hasPrefix "azure://" $url) (not (contains "ca-file=" $url)) -}}
+{{- $url = printf "%s%sca-file=/etc/holdfast/backup-ca/ca.crt" $url (ternary "&" "?" (contains "?" $url)) -}}
+{{- end -}}
+{{- quote $url -}}
 {{- end }}
