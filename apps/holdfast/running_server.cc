@@ -7,6 +7,7 @@
 #include <deque>
 #include <future>
 
+#include "api/quota.h"
 #include "apps/holdfast/discovery_client.h"
 #include "apps/holdfast/peer_server.h"
 #include "apps/holdfast/process_resources.h"
@@ -521,7 +522,7 @@ absl::Status RunningServer::open_metrics_ports() {
   gateway::HttpEndpoints::Options options{.port = gateway::HttpEndpoints::Port::metrics};
   if (!config_.root_password_file.empty())
     options.health.waits_for_auth = [&w] { return !w.is_ready && !w.member->authenticator().enabled(); };
-  options.health.is_index_full = [&w] { return w.member->prefix_quotas().index_room().is_full(); };
+  options.health.is_index_full = [&w] { return w.member->prefix_quotas().index_usage().is_full(); };
   w.metrics_http = std::make_unique<gateway::HttpEndpoints>(
       gateway::HttpEndpoints::Parts{.v3 = w.member->v3(),
                                     .metrics = w.metrics,
@@ -609,7 +610,7 @@ void RunningServer::open_services() {
   http.host_whitelist = {config_.host_whitelist.begin(), config_.host_whitelist.end()};
   http.cors_origins = settings::browser_policy(config_).origins;
   http.health.request_timeout = w.settings.request_timeout();
-  http.health.is_index_full = [&w] { return w.member->prefix_quotas().index_room().is_full(); };
+  http.health.is_index_full = [&w] { return w.member->prefix_quotas().index_usage().is_full(); };
   if (config_.client_tls.client_cert_auth)
     http.common_names_are_users = [&w] { return w.member->authenticator().enabled(); };
   if (config_.enable_grpc_gateway)

@@ -12,6 +12,7 @@
 #include "auth/password.h"
 #include "base/log.h"
 #include "consensus/request_path.h"
+#include "env/async.h"
 #include "env/executor.h"
 #include "jobs/background_job.h"
 
@@ -33,19 +34,17 @@ class AuthBootstrap final : public BackgroundJob {
   void stop() override;
   // Proposes the missing changes one at a time, and retries until auth is enabled. Call it once, on the executor, when the
   // member has caught up.
-  void run();
+  void run() { workflow_.start(enable()); }
 
  private:
-  void add_root();
-  void delete_root();
-  void grant_role_or_enable(const auth::AuthState& state);
-  void propose(api::Command command, std::string_view request);
-  void retry(const absl::Status& error);
+  env::Async<> enable();
+  env::Async<absl::Status> make_next_change();
+  env::Pending<absl::Status> change(api::Command command, std::string_view request);
 
   const Parts parts_;
   const std::string password_;
   Task on_enabled_;
-  bool has_begun_ = false, is_stopped_ = false;
+  env::Workflow workflow_;
 };
 
 }  // namespace holdfast::jobs

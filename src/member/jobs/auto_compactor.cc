@@ -4,6 +4,7 @@
 
 #include "base/errors.h"
 #include "base/wire.h"
+#include "jobs/awaitables.h"
 
 namespace holdfast::jobs {
 
@@ -47,7 +48,7 @@ void AutoCompactor::run() {
     options_.mode == cluster::AutoCompaction::Mode::periodic ? step_periodic() : step_revision();
     sample();
   }
-  save_progress(now - last_step_);
+  if (!saving_.is_running()) saving_.start(save_progress(now - last_step_));
 }
 
 size_t AutoCompactor::samples_max() const { return static_cast<size_t>(options_.period / interval_of(options_)) + 1; }
@@ -78,55 +79,44 @@ void AutoCompactor::load_progress() {
   wait_ -= interval_of(options_) * (std::ssize(samples_) - 1) + resumed_;
 }
 
-void AutoCompactor::save_progress(env::Duration since_sample) {
-  if (is_saving_) return;
+env::Async<> AutoCompactor::save_progress(env::Duration since_sample) {
   std::string body;
   wire::Writer writer(body);
   writer.put_uint64(1, static_cast<uint64_t>(interval_of(options_).count()));
   writer.put_uint64(3, static_cast<uint64_t>(since_sample.count()));
   for (const Revision revision : samples_) writer.put_uint64(2, static_cast<uint64_t>(revision.value));
-  if (body == saved_) return;
+  if (body == saved_) co_return;
   saved_ = std::move(body);
-  is_saving_ = true;
-  parts_.file_executor.post([this] {
-    env::write_hint_file(parts_.files, parts_.samples_path, saved_).IgnoreError();
-    parts_.executor.post([this] { is_saving_ = false; });
-  });
+  co_await env::run_on(parts_.file_executor, parts_.executor,
+                       [this] { env::write_hint_file(parts_.files, parts_.samples_path, saved_).IgnoreError(); });
 }
 
 void AutoCompactor::step_periodic() {
-  if (compacting_ || !parts_.is_leader()) return;
+  if (is_busy() || !parts_.is_leader()) return;
   const Revision revision = samples_.front();
   if (parts_.executor.now() - last_success_ < wait_ || revision == last_) return;
   wait_ = compact_interval_;
   parts_.log.audited(Audited::compaction, LogLevel::info, "starting auto periodic compaction",
                      {{"revision", revision}, {"compact-period", env::in_seconds(options_.period)}});
-  compact(revision);
+  spawn(compact(revision));
 }
 
 void AutoCompactor::step_revision() {
-  if (compacting_ || !parts_.is_leader()) return;
+  if (is_busy() || !parts_.is_leader()) return;
   const Revision revision(parts_.current_revision().value - options_.revisions);
   if (revision <= Revision(0) || revision == last_) return;
   parts_.log.audited(Audited::compaction, LogLevel::info, "starting auto revision compaction",
                      {{"revision", revision}, {"revision-compaction-retention", options_.revisions}});
-  compact(revision);
+  spawn(compact(revision));
 }
 
-void AutoCompactor::compact(Revision revision) {
-  compacting_ = true;
+env::Async<> AutoCompactor::compact(Revision revision) {
   std::string request;  // etcdserverpb.CompactionRequest{revision = 1}
   wire::Writer(request).put_nonzero_int64(1, revision.value);
   const env::Instant began = parts_.executor.now();
-  if (const absl::Status status = parts_.check(revision); !status.ok()) return on_compacted(revision, status, began);
-  parts_.proposer.propose({.reply_on = &parts_.executor}, api::Command::compaction, request,
-                          [this, revision, began](std::unique_ptr<apply::Result> result) {
-                            on_compacted(revision, result->status, began);
-                          });
-}
-
-void AutoCompactor::on_compacted(Revision revision, const absl::Status& status, env::Instant began) {
-  compacting_ = false;
+  absl::Status status = parts_.check(revision);
+  if (status.ok())
+    status = co_await propose(parts_.proposer, {.reply_on = &parts_.executor}, api::Command::compaction, request);
   if (status.ok() || is(status, EtcdError::compacted)) {
     last_ = revision;
     last_success_ = began;

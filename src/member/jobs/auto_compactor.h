@@ -43,20 +43,18 @@ class AutoCompactor : public PeriodicJob {
   void run() override;
   void step_periodic();
   void step_revision();
-  void compact(Revision revision);
-  void on_compacted(Revision revision, const absl::Status& status, env::Instant began);
+  env::Async<> compact(Revision revision);
   void sample();
   size_t samples_max() const;
   void load_progress();
-  void save_progress(env::Duration since_sample);
+  env::Async<> save_progress(env::Duration since_sample);
 
   Parts parts_;
   const cluster::AutoCompaction options_;
   const env::Duration compact_interval_;  // between two periodic compactions
-  bool compacting_ = false;
-  std::deque<Revision> samples_;  // oldest first; the front is the next one to compact to
-  std::string saved_;             // the encoded progress that was last passed to the file
-  bool is_saving_ = false;
+  std::deque<Revision> samples_;          // oldest first; the front is the next one to compact to
+  std::string saved_;                     // the encoded progress that was last passed to the file
+  env::Workflow saving_;
   Revision last_;
   env::Instant started_, last_step_, last_success_;
   env::Duration resumed_{};  // the running time between the last step and the restart

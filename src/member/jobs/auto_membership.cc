@@ -9,6 +9,7 @@
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
+#include "jobs/awaitables.h"
 #include "mvcc/store.h"
 
 namespace holdfast::jobs {
@@ -19,6 +20,8 @@ constexpr env::Duration kRoundInterval = std::chrono::milliseconds(500);
 constexpr env::Duration kResponseTimeoutMin = std::chrono::seconds(2);
 // A learner that is unresponsive for this long gives its place to a waiting machine.
 constexpr env::Duration kLearnerSilenceMax = std::chrono::seconds(15);
+// An unlisted member that the backup may need gets this long to restart. Meanwhile, it counts as a failed voter.
+constexpr env::Duration kRestartMax = std::chrono::minutes(1);
 constexpr env::Duration kTakeoverPause = std::chrono::seconds(10);
 constexpr int kRoundsOfAProbe = 5;  // how long a probe stays valid, if each round waits for a timeout
 
@@ -91,13 +94,8 @@ void AutoMembership::on_removed_by_peers() {
   parts_.executor.post([this] { retire_unless_needed("a peer rejects it as removed"); });
 }
 
-void AutoMembership::reload() {
-  if (!parts_.config.read_members_file || is_reloading_) return;
-  is_reloading_ = true;
-  parts_.bulk.post([this] {
-    wanted_.reload();
-    parts_.executor.post([this] { is_reloading_ = false; });
-  });
+env::Async<> AutoMembership::reload() {
+  co_await env::run_on(parts_.bulk, parts_.executor, [this] { wanted_.reload(); });
 }
 
 bool AutoMembership::is_as_wanted(const cluster::MemberStatus& self) const {
@@ -112,21 +110,29 @@ bool AutoMembership::is_as_wanted(const cluster::MemberStatus& self) const {
 }
 
 void AutoMembership::run() {
-  reload();
-  if (is_busy_ || is_retiring_) return;
+  if (parts_.config.read_members_file && !reloading_.is_running()) reloading_.start(reload());
+  if (is_busy() || is_retiring_) return;
   const cluster::MemberStatus self = parts_.own_status();
+  if (!self.leads()) down_since_.clear();
   if (is_as_wanted(self)) {
+    down_since_.clear();
     probe_.reset();
     set_wrongly_removed(false);
     return publish("");
   }
-  is_busy_ = true;
-  if (!self.leads()) return query(false);
-  follow_probe(self);
-  // A new leader may not have applied all changes yet.
-  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, term = self.term](const absl::Status& status) {
-    query(status.ok() && parts_.member.term() == term);
-  });
+  spawn(reconcile(self));
+}
+
+env::Async<> AutoMembership::reconcile(cluster::MemberStatus self) {
+  bool is_current_leader = false;
+  if (self.leads()) {
+    follow_probe(self);
+    // A new leader may not have applied all changes yet.
+    const absl::Status read = co_await wait_read(parts_.reader, {.reply_on = &parts_.executor});
+    is_current_leader = read.ok() && parts_.member.term() == self.term;
+  }
+  const cluster::MembershipStep step = conclude(co_await query(), is_current_leader);
+  if (step.action != cluster::MembershipStep::Action::none) co_await take(step);
 }
 
 // A response that comes after this round counts in the next one.
@@ -139,7 +145,7 @@ void AutoMembership::follow_probe(const cluster::MemberStatus& self) {
     });
 }
 
-void AutoMembership::query(bool is_current_leader) {
+env::Async<cluster::PlanInput> AutoMembership::query() {
   cluster::PlanInput input{.self = parts_.own_status(),
                            .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
                            .max_learners = parts_.config.max_learners,
@@ -155,12 +161,9 @@ void AutoMembership::query(bool is_current_leader) {
   const cluster::StatusSurvey survey{parts_.executor, &parts_.remote,
                                      std::max(kResponseTimeoutMin, parts_.config.election_timeout()),
                                      parts_.config.advertise_peer_urls};
-  survey.query(std::move(urls),
-               [this, is_current_leader, input = std::move(input)](cluster::StatusSurvey::Responses responses) mutable {
-                 is_busy_ = false;
-                 for (size_t i = 0; i < responses.size(); ++i) input.participants[i].status = std::move(responses[i]);
-                 if (!stopped()) conclude(std::move(input), is_current_leader);
-               });
+  cluster::StatusSurvey::Responses responses = co_await query_machines(survey, std::move(urls));
+  for (size_t i = 0; i < responses.size(); ++i) input.participants[i].status = std::move(responses[i]);
+  co_return input;
 }
 
 // Returns the evidence that this member no longer belongs to the cluster, or an empty string.
@@ -192,29 +195,36 @@ bool AutoMembership::is_forgotten(const cluster::PlanInput& input) {
   return parts_.executor.now() - in_contact_ > kLearnerSilenceMax;
 }
 
-void AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) {
+// Returns the step to take now, which may be none.
+cluster::MembershipStep AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) {
   rival_.clear();
   for (const cluster::Participant& each : input.participants)
     if (each.status.ok() && cluster::has_superseded(*each.status, input.self, input.advertised)) rival_ = each.name;
   if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
-  if (const std::string evidence = find_removal(input); !evidence.empty()) return retire_unless_needed(evidence);
-  if (is_forgotten(input)) return retire_unless_needed("it has no entries and knows no other member");
+  std::string evidence = find_removal(input);
+  if (evidence.empty() && is_forgotten(input)) evidence = "it has no entries and knows no other member";
+  if (!evidence.empty()) {
+    retire_unless_needed(evidence);
+    return {};
+  }
   // The responses say nothing about members that were added since, or about another term.
   const cluster::MemberStatus now = parts_.own_status();
   if (now.term != input.self.term || now.leader != input.self.leader || now.members != input.self.members ||
       now.wanted != input.self.wanted)
-    return;
+    return {};
   if (!now.leads()) {
     publish(now.leader ? "" : describe_move(now, parts_.config.advertise_peer_urls));
-    return take_over_if_needed(std::move(input));
+    take_over_if_needed(std::move(input));
+    return {};
   }
-  if (!is_current_leader) return;
+  if (!is_current_leader) return {};
   if (probe_) input.probe_acks = probe_->acknowledged;
   measure_learners(input);
-  const cluster::MembershipStep step = cluster::plan_next_step(std::move(input));
+  find_gone_members(input);
+  cluster::MembershipStep step = cluster::plan_next_step(std::move(input));
   if (step.action != cluster::MembershipStep::Action::probe)
     publish(step.action == cluster::MembershipStep::Action::none ? step.reason : "");
-  if (step.action != cluster::MembershipStep::Action::none) take(step);
+  return step;
 }
 
 // A learner has caught up when it needs little time for the entries that were committed since its last round (Raft
@@ -242,6 +252,16 @@ void AutoMembership::measure_learners(cluster::PlanInput& input) {
   learners_ = std::move(learners);
 }
 
+void AutoMembership::find_gone_members(cluster::PlanInput& input) {
+  const env::Instant now = parts_.executor.now();
+  std::map<MemberId, env::Instant> before = std::exchange(down_since_, {});
+  for (const cluster::Participant& each : input.participants) {
+    if (each.status.ok() && each.status->is_running() && each.status->id == each.member) continue;
+    const env::Instant since = down_since_[each.member] = before.try_emplace(each.member, now).first->second;
+    if (now - since > kRestartMax) input.gone.insert(each.member);
+  }
+}
+
 // A leader that runs etcd, or lacks --initial-cluster-state=auto, doesn't change the membership by itself.
 void AutoMembership::take_over_if_needed(cluster::PlanInput input) {
   const cluster::MemberStatus self = input.self;
@@ -259,30 +279,27 @@ void AutoMembership::take_over_if_needed(cluster::PlanInput input) {
   parts_.request_leadership();
 }
 
-void AutoMembership::take(const cluster::MembershipStep& step) {
-  is_busy_ = true;
+env::Async<> AutoMembership::take(cluster::MembershipStep step) {
   probe_.reset();
   parts_.environment.log.audited(
       Audited::membership, LogLevel::info, log_text(step.action),
       {{"member-id", step.member.id}, {"peer-urls", step.member.peer_urls}, {"reason", step.reason}});
-  const auto done = [this, action = step.action](const absl::Status& status) {
-    is_busy_ = false;
-    if (status.ok() && action == cluster::MembershipStep::Action::probe) {
-      const env::Duration round = std::max(kResponseTimeoutMin, parts_.config.election_timeout());
-      probe_ = Probe{parts_.member.committed(), parts_.executor.now() + kRoundsOfAProbe * round};
-      return run_after(kRoundInterval);  // so that all voters can save it
-    }
-    if (status.ok() || is(status, EtcdError::leader_changed)) return run_now();
-    if (!stopped()) parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});
-  };
+  env::Pending<absl::Status> outcome;
   if (step.action == cluster::MembershipStep::Action::transfer_leadership) {
     coverage_probe<"jobs.unwanted_leader_hands_over">();
-    return parts_.transfer.transfer_to(parts_.executor, step.member.id, done);
+    parts_.transfer.transfer_to(parts_.executor, step.member.id, outcome.callback());
+  } else {
+    parts_.proposer.propose_conf_change({.reply_on = &parts_.executor, .only_as_leader = true}, conf_change_for(step),
+                                        status_only(outcome));
   }
-  consensus::CallContext context{.reply_on = &parts_.executor};
-  context.only_as_leader = true;
-  parts_.proposer.propose_conf_change(context, conf_change_for(step),
-                                      [done](std::unique_ptr<apply::Result> result) { done(result->status); });
+  const absl::Status status = co_await outcome;
+  if (status.ok() && step.action == cluster::MembershipStep::Action::probe) {
+    const env::Duration round = std::max(kResponseTimeoutMin, parts_.config.election_timeout());
+    probe_ = Probe{parts_.member.committed(), parts_.executor.now() + (kRoundsOfAProbe * round)};
+    co_return run_after(kRoundInterval);  // so that all voters can save it
+  }
+  if (status.ok() || is(status, EtcdError::leader_changed)) co_return run_after({});
+  parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});
 }
 
 void AutoMembership::publish(std::string reason) {

@@ -64,16 +64,18 @@ class AutoMembership final : public PeriodicJob {
     std::set<MemberId> acknowledged = {};
   };
   void run() override;
-  void reload();
+  env::Async<> reload();
   bool is_as_wanted(const cluster::MemberStatus& self) const;
   void follow_probe(const cluster::MemberStatus& self);
-  void query(bool is_current_leader);
-  void conclude(cluster::PlanInput input, bool is_current_leader);
+  env::Async<> reconcile(cluster::MemberStatus self);
+  env::Async<cluster::PlanInput> query();
+  cluster::MembershipStep conclude(cluster::PlanInput input, bool is_current_leader);
   std::string find_removal(const cluster::PlanInput& input) const;
   bool is_forgotten(const cluster::PlanInput& input);
   void measure_learners(cluster::PlanInput& input);
+  void find_gone_members(cluster::PlanInput& input);
   void take_over_if_needed(cluster::PlanInput input);
-  void take(const cluster::MembershipStep& step);
+  env::Async<> take(cluster::MembershipStep step);
   void publish(std::string reason);
   void retire_unless_needed(const std::string& evidence);
   void set_wrongly_removed(bool value);
@@ -84,8 +86,10 @@ class AutoMembership final : public PeriodicJob {
   cluster::DesiredMembers wanted_;
   env::Instant in_contact_;  // when it last had a leader, or a peer to query
   bool is_wrongly_removed_;  // mirrors the marker file
-  bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
+  env::Workflow reloading_;
+  bool is_retiring_ = false;
   std::map<MemberId, Learner> learners_;
+  std::map<MemberId, env::Instant> down_since_;  // as far as this leader has seen
   std::optional<Probe> probe_;
   env::Instant next_takeover_, next_warning_;
   uint64_t doubts_ = 0;  // counts the reads that have tested a removal

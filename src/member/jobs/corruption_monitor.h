@@ -9,6 +9,7 @@
 #pragma once
 
 #include <functional>
+#include <list>
 #include <set>
 #include <vector>
 
@@ -104,41 +105,47 @@ class CorruptionMonitor : public BackgroundJob {
 
  private:
   using PeerHashes = std::vector<PeerHash>;
-  using WithHashes = UniqueFunction<void(PeerHashes)>;
-  using WithHash = UniqueFunction<void(const mvcc::HashResult&)>;
+  using Hash = absl::StatusOr<mvcc::HashResult>;
 
-  void query_others(Revision revision, WithHashes then);
-  absl::Status judge_import(const mvcc::HashResult& own, const PeerHashes& others);
-  void check_data();
-  void compare_data(const mvcc::HashResult& before, const PeerHashes& others);
-  void check_orphaned_alarm();
-  void check_compactions();
-  void check_compaction(std::vector<mvcc::CompactionHash> newest_first, size_t next);
-  // Returns true if older compactions needn't be checked.
-  bool check_compaction_hash(const mvcc::CompactionHash& own, const PeerHashes& others);
-  void report(MemberId member);  // raises the CORRUPT alarm
-  void own_hash(WithHash then);
-  bool stopped() const { return data_checks_.stopped(); }
+  env::Pending<Hash> own_hash() const;
+  env::Async<PeerHashes> query_others(Revision revision);
+  void run_once(env::Async<absl::Status> check, UniqueFunction<void(absl::Status)> done);
+  env::Async<absl::Status> compare_initially();
+  env::Async<absl::Status> compare_import();
+  env::Async<> check_data();
+  env::Async<> check_orphaned_alarm();
+  env::Async<> check_compactions();
+  env::Async<> report(MemberId member);  // raises the CORRUPT alarm
+  void warn(const absl::Status& error);
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
 
   const Parts parts_;
   const cluster::CorruptionChecks checks_;
   const env::Duration request_timeout_;
-  bool checking_data_ = false;
-  bool checking_compactions_ = false;
   Revision newest_equal_;  // newest compaction whose hashes were equal on all members
   OrphanedAlarms orphaned_alarms_;
   env::Instant next_alarm_check_;
   env::Duration alarm_pause_{0};
   PeriodicTask data_checks_, compaction_checks_, alarm_checks_;
+  env::Workflow data_check_, compaction_check_;
+  std::list<env::Workflow> single_checks_;  // whose callers wait for them, so stop() doesn't cancel them
+  bool is_stopped_ = false;
 };
 
-// Raises `alarm` (NOSPACE or CORRUPT) for `member` through raft (etcd server.go, corrupt.go; GEN-15, OPS-14). `done`
-// runs on `reply_on`, with OK if the alarm is active.
-void raise_alarm(consensus::Proposer& proposer, env::Executor& reply_on, MemberId member, etcdserverpb::AlarmType alarm,
-                 UniqueFunction<void(const absl::Status&)> done);
-// Clears the alarm in the same way. `done` gets OK if the alarm isn't active any more.
-void clear_alarm(consensus::Proposer& proposer, env::Executor& reply_on, MemberId member, etcdserverpb::AlarmType alarm,
-                 UniqueFunction<void(const absl::Status&)> done);
+// For both, revision 0 is the latest one. `parts` must outlive the call.
+env::Pending<absl::StatusOr<mvcc::HashResult>> hash_own_keys(const CorruptionMonitor::Parts& parts, Revision revision);
+env::Async<std::vector<PeerHash>> query_hashes(const CorruptionMonitor::Parts& parts,
+                                               std::vector<membership::MemberRecord> members, Revision revision,
+                                               env::Duration timeout);
+
+std::string alarm_request(etcdserverpb::AlarmRequest::AlarmAction action, MemberId member,
+                          etcdserverpb::AlarmType alarm);
+// Raises `alarm` (NOSPACE or CORRUPT) for `member` through raft (etcd server.go, corrupt.go; GEN-15, OPS-14). The
+// result is OK if the alarm is active.
+env::Pending<absl::Status> raise_alarm(consensus::Proposer& proposer, env::Executor& reply_on, MemberId member,
+                                       etcdserverpb::AlarmType alarm);
+// Clears the alarm in the same way. The result is OK if the alarm isn't active any more.
+env::Pending<absl::Status> clear_alarm(consensus::Proposer& proposer, env::Executor& reply_on, MemberId member,
+                                       etcdserverpb::AlarmType alarm);
 
 }  // namespace holdfast::jobs

@@ -7,6 +7,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "jobs/awaitables.h"
 #include "membership/cluster.h"
 #include "mvcc/store.h"
 
@@ -91,11 +92,15 @@ void DatabaseRepair::run() {
     stuck_since_.reset();
     if (now - rebuilt_at_ > kRepetitionInterval) repetitions_ = 0;
   }
-  if (stuck_since_ && now - *stuck_since_ >= kGapPatience && !is_copying_ && !is_restarting_)
-    restart_if_a_member_can_help();
+  if (stuck_since_ && now - *stuck_since_ >= kGapPatience && !is_copying_ && !restarting_.is_running())
+    restarting_.start(restart_if_a_member_can_help());
   if (backend->waits_for_rebuild()) step_down();  // it will soon stop applying entries
-  if (needs_rebuild && !is_rebuilding_ && now >= next_rebuild_) rebuild({});
-  if (!is_fetching_ && (!needs_rebuild || stuck_since_)) fetch_records();
+  if (needs_rebuild && !rebuilding_.is_running() && now >= next_rebuild_) rebuilding_.start(rebuild());
+  if (!fetching_.is_running() && (!needs_rebuild || stuck_since_)) fetching_.start(fetch_records());
+}
+
+void DatabaseRepair::on_stop() {
+  for (env::Workflow* each : {&fetching_, &rebuilding_, &restarting_}) each->stop();
 }
 
 void DatabaseRepair::report(const backend::CorruptionReport& corruption) {
@@ -149,51 +154,58 @@ void DatabaseRepair::report_record(const std::string& key) {
   });
 }
 
-void DatabaseRepair::send(size_t turn, cluster::RepairRequest request,
-                          cluster::RemoteCluster::Done<cluster::RepairResponse> done) {
+env::Pending<absl::StatusOr<cluster::RepairResponse>> DatabaseRepair::send(size_t turn,
+                                                                           cluster::RepairRequest request) {
+  env::Pending<absl::StatusOr<cluster::RepairResponse>> response;
   std::vector<membership::MemberRecord> members = others();
   // A request to a member that is down may take the whole timeout. But one that repairs itself isn't connected either.
   const auto is_connected = [this](const auto& member) {
     return parts_.peers.active_since(member.id) != env::Instant{};
   };
-  if (members.empty() || parts_.remote == nullptr) return done(absl::UnavailableError("there is no other member"));
+  if (members.empty() || parts_.remote == nullptr) {
+    response.callback()(absl::UnavailableError("there is no other member"));
+    return response;
+  }
+  if (parts_.member.fence() == consensus::Fence::other_history) {
+    response.callback()(absl::UnavailableError("the other members have a different history"));
+    return response;
+  }
   const membership::MemberRecord& member = members[turn % members.size()];
   const env::Duration timeout = is_connected(member) ? cluster::kRepairTimeout : cluster::kRepairTimeout / 5;
   request.cluster = parts_.member.cluster_id();
   request.member = parts_.member.member_id();
   cluster::send_repair_request(
       *parts_.remote, {member.peer_urls[turn / members.size() % member.peer_urls.size()], timeout, &parts_.executor},
-      request, std::move(done));
+      request, response.callback());
+  return response;
 }
 
 // Requests all corrupt records from one member, then from the next, so that records which nobody has block nothing.
-void DatabaseRepair::fetch_records() {
-  std::vector<std::string> keys =
-      parts_.member.backend()->corruption().records(cluster::RepairRequest::kKeysMax, last_requested_);
-  is_fetching_ = !keys.empty() && !stopped();
-  if (!is_fetching_) {
-    if (!std::exchange(last_requested_, "").empty()) ++record_turns_;
-    return;
+env::Async<> DatabaseRepair::fetch_records() {
+  for (std::string after;;) {
+    const std::vector<std::string> keys =
+        parts_.member.backend()->corruption().records(cluster::RepairRequest::kKeysMax, after);
+    if (keys.empty() && after.empty()) co_return;
+    if (keys.empty()) break;
+    absl::StatusOr<cluster::RepairResponse> response = co_await send(record_turns_, {.keys = keys});
+    if (!response.ok()) break;
+    std::erase_if(response->records, [&](const backend::StoredRecord& record) {
+      return record.bucket != backend::Bucket::key || !std::ranges::contains(keys, record.key);
+    });
+    after = response->records.empty() ? keys.back() : response->records.back().key;
+    if (response->records.empty()) continue;
+    env::Pending<> stored;
+    parts_.bulk.post(
+        [this, records = std::move(response->records), done = stored.callback_via(parts_.executor)]() mutable {
+          store_copies(std::move(records), done);
+        });
+    co_await stored;
   }
-  send(record_turns_, {.keys = keys}, [this, keys](absl::StatusOr<cluster::RepairResponse> response) {
-    if (response.ok() && !stopped()) return repair(keys, *std::move(response));
-    is_fetching_ = false;
-    last_requested_.clear();
-    ++record_turns_;
-  });
-}
-
-void DatabaseRepair::repair(const std::vector<std::string>& keys, cluster::RepairResponse response) {
-  std::erase_if(response.records, [&](const backend::StoredRecord& record) {
-    return record.bucket != backend::Bucket::key || std::ranges::count(keys, record.key) == 0;
-  });
-  last_requested_ = response.records.empty() ? keys.back() : response.records.back().key;
-  if (response.records.empty()) return fetch_records();
-  parts_.bulk.post([this, records = std::move(response.records)]() mutable { store_copies(std::move(records)); });
+  ++record_turns_;
 }
 
 // Runs on the bulk executor.
-void DatabaseRepair::store_copies(std::vector<backend::StoredRecord> records) {
+void DatabaseRepair::store_copies(std::vector<backend::StoredRecord> records, Task done) {
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
   backend::SideBatch side;
   for (backend::StoredRecord& record : records)
@@ -201,63 +213,58 @@ void DatabaseRepair::store_copies(std::vector<backend::StoredRecord> records) {
       side.repairs.push_back(std::move(record));
   if (side.repairs.size() != records.size())
     parts_.log.error("another member's copy of a corrupt record differs from what this member had stored");
-  if (side.repairs.empty()) return parts_.executor.post([this] { fetch_records(); });
+  if (side.repairs.empty()) return done();
   const size_t count = side.repairs.size();
   const std::string key = side.repairs.back().key;
-  backend->commit_side(std::move(side), [this, count, &corruption = backend->corruption(), key] {
-    if (!corruption.has_record(key)) {
-      repaired_records_.add(static_cast<double>(count));
-      parts_.log.audited(Audited::repair, LogLevel::warn, "repaired corrupt records from another member",
-                         {{"records", static_cast<uint64_t>(count)}});
+  backend->commit_side(
+      std::move(side), [this, count, &corruption = backend->corruption(), key, done = std::move(done)]() mutable {
+        if (!corruption.has_record(key)) {
+          repaired_records_.add(static_cast<double>(count));
+          parts_.log.audited(Audited::repair, LogLevel::warn, "repaired corrupt records from another member",
+                             {{"records", static_cast<uint64_t>(count)}});
+        }
+        done();
+      });
+}
+
+// Continues until the rebuild is done, fails, or lacks records that the next member in turn can't supply.
+env::Async<> DatabaseRepair::rebuild() {
+  for (std::vector<backend::StoredRecord> offered;;) {
+    const absl::Status corruption = parts_.member.backend()->corruption().structure();
+    if (corruption.ok()) co_return;  // a snapshot may have replaced the database
+    if (std::exchange(rebuilt_for_, corruption) != corruption) repetitions_ = 0;
+    const bool has_offered = !offered.empty();
+    absl::StatusOr<backend::RebuildProgress> progress =
+        absl::DataLossError("the same corruption returns after each rebuild");
+    if (repetitions_ < kRepetitionsMax) {
+      env::Pending<absl::StatusOr<backend::RebuildProgress>> step;
+      parts_.member.backend()->rebuild(mvcc::kRecordFormat, parts_.thresholds.import_commit_bytes,
+                                       std::exchange(offered, {}), step.callback_via(parts_.executor));
+      progress = co_await step;
     }
-    parts_.executor.post([this] { fetch_records(); });
-  });
-}
+    const env::Instant now = parts_.executor.now();
+    is_copying_ = progress.ok() && progress->gaps.empty();
+    if (is_copying_ && progress->is_done) break;
+    if (is_copying_) continue;
 
-void DatabaseRepair::rebuild(std::vector<backend::StoredRecord> offered) {
-  const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-  const absl::Status corruption = backend->corruption().structure();
-  is_rebuilding_ = !corruption.ok() && !stopped();  // a snapshot may have replaced the database
-  if (!is_rebuilding_) return;
-  if (std::exchange(rebuilt_for_, corruption) != corruption) repetitions_ = 0;
-  if (repetitions_ >= kRepetitionsMax)
-    return on_rebuild_step(absl::DataLossError("the same corruption returns after each rebuild"), false);
-  const bool has_offered = !offered.empty();
-  backend->rebuild(mvcc::kRecordFormat, parts_.thresholds.import_commit_bytes, std::move(offered),
-                   [this, has_offered](auto progress) {
-                     parts_.executor.post([this, has_offered, progress = std::move(progress)]() mutable {
-                       on_rebuild_step(std::move(progress), has_offered);
-                     });
-                   });
-}
-
-void DatabaseRepair::on_rebuild_step(absl::StatusOr<backend::RebuildProgress> progress, bool has_offered) {
-  const env::Instant now = parts_.executor.now();
-  is_copying_ = progress.ok() && progress->gaps.empty();
-  if (is_copying_) {
-    if (!progress->is_done) return rebuild({});
-    coverage_probe<"jobs.database_rebuilt">();
-    parts_.log.audited(Audited::repair, LogLevel::warn, "rebuilt the corrupt database");
-    rebuilds_.increment();
-    ++repetitions_;
-    rebuilt_at_ = now;
-    stuck_since_.reset();
-    is_rebuilding_ = false;
-    return;
+    const env::Instant stuck_since = stuck_since_.emplace(stuck_since_.value_or(now));
+    if (!progress.ok()) {
+      next_rebuild_ = now + std::clamp<env::Duration>(now - stuck_since, kRebuildPause, std::chrono::hours(1));
+      co_return parts_.log.warn("can't rebuild the database", {{"error", message(progress.status())}});
+    }
+    next_rebuild_ = now + std::min<env::Duration>((now - stuck_since) / 10, kAdviceDelay);
+    if (has_offered) co_return;
+    absl::StatusOr<cluster::RepairResponse> response =
+        co_await send(gap_turns_++, {.kind = cluster::RepairRequest::Kind::gaps, .gaps = std::move(progress->gaps)});
+    if (!response.ok() || response->records.empty()) co_return;
+    offered = std::move(response->records);
   }
-  const env::Instant stuck_since = stuck_since_.emplace(stuck_since_.value_or(now));
-  next_rebuild_ = now + std::min<env::Duration>((now - stuck_since) / 10, kAdviceDelay);
-  if (!progress.ok()) {
-    parts_.log.warn("can't rebuild the database", {{"error", message(progress.status())}});
-    next_rebuild_ = now + std::clamp<env::Duration>(now - stuck_since, kRebuildPause, std::chrono::hours(1));
-  }
-  is_rebuilding_ = progress.ok() && !has_offered;
-  if (!is_rebuilding_) return;
-  send(gap_turns_++, {.kind = cluster::RepairRequest::Kind::gaps, .gaps = std::move(progress->gaps)},
-       [this](auto response) {
-         is_rebuilding_ = response.ok() && !response->records.empty();
-         if (is_rebuilding_) rebuild(std::move(response->records));
-       });
+  coverage_probe<"jobs.database_rebuilt">();
+  parts_.log.audited(Audited::repair, LogLevel::warn, "rebuilt the corrupt database");
+  rebuilds_.increment();
+  ++repetitions_;
+  rebuilt_at_ = parts_.executor.now();
+  stuck_since_.reset();
 }
 
 // With two voters that is always so. Then the restart only waits for the other one.
@@ -270,49 +277,33 @@ bool DatabaseRepair::quorum_needs_this_member() const {
          connected + 1 < std::ssize(voters);
 }
 
-// A member that has stopped applying entries still counts removed voters, and doesn't know the new ones.
-void DatabaseRepair::restart_if_peers_keep_a_quorum(Index needed) {
-  if (parts_.executor.now() < next_survey_) return;
-  next_survey_ = parts_.executor.now() + std::chrono::seconds(1);
-  is_restarting_ = true;
-  const cluster::StatusSurvey survey{parts_.executor, parts_.remote, cluster::kRepairTimeout / 5};
-  survey.query_members(others(), [this, needed](const cluster::MemberStatuses& statuses) {
-    is_restarting_ = false;
-    const consensus::MemberView& self = parts_.member;
-    if (stopped() || !stuck_since_ || is_copying_) return;
-    if (peers_keep_quorum(self.member_id(), self.cluster_id(), self.applied(), statuses)) restart_with_database(needed);
-  });
-}
-
 // While it fetches a whole database, this member can't vote. So the source member must have its database ready.
-void DatabaseRepair::restart_if_a_member_can_help() {
-  const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-  const bool is_blocked = backend->waits_for_rebuild();
+env::Async<> DatabaseRepair::restart_if_a_member_can_help() {
+  const consensus::MemberView& self = parts_.member;
+  const bool is_blocked = self.backend()->waits_for_rebuild();
   const env::Instant now = parts_.executor.now();
   // Startup can still fall back to the previous commit, or says what to do.
   if (is_blocked && (others().empty() || now - stuck_since_.value_or(now) >= kBlockedMax))
-    backend->stop_for_repair(backend->corruption().structure());
+    self.backend()->stop_for_repair(self.backend()->corruption().structure());
   // Under load, the others are always a little behind the leader.
-  const Index needed = std::exchange(applied_before_, parts_.member.applied());
-  if (needed == Index(0)) return;
-  if (!quorum_needs_this_member()) return restart_with_database(needed);
-  if (is_blocked) restart_if_peers_keep_a_quorum(needed);
-}
-
-// Restarts if the next peer in turn offers a database that has applied the index `needed`.
-void DatabaseRepair::restart_with_database(Index needed) {
-  is_restarting_ = true;
-  send(database_turns_++, {.kind = cluster::RepairRequest::Kind::open, .index = needed}, [this](const auto& response) {
-    is_restarting_ = response.ok() && !stopped();
-    if (!is_restarting_) return;
-    parts_.step_down(cluster::StepDownReason::shutdown, [this](const absl::Status&) {
-      is_restarting_ = false;
-      const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-      const absl::Status corruption = backend->corruption().structure();
-      if (!stopped() && !is_copying_ && !corruption.ok())
-        backend->stop_for_repair(corruption, backend::Engine::NextOpen::refuses);
-    });
-  });
+  const Index needed = std::exchange(applied_before_, self.applied());
+  if (needed == Index(0)) co_return;
+  if (quorum_needs_this_member()) {
+    // A member that has stopped applying entries still counts removed voters, and doesn't know the new ones.
+    if (!is_blocked || now < next_survey_) co_return;
+    next_survey_ = now + std::chrono::seconds(1);
+    const cluster::MemberStatuses statuses =
+        co_await query_members({parts_.executor, parts_.remote, cluster::kRepairTimeout / 5}, others());
+    if (!stuck_since_ || is_copying_ ||
+        !peers_keep_quorum(self.member_id(), self.cluster_id(), self.applied(), statuses))
+      co_return;
+  }
+  if (!(co_await send(database_turns_++, {.kind = cluster::RepairRequest::Kind::open, .index = needed})).ok())
+    co_return;
+  (co_await env::call<absl::Status>(parts_.step_down, cluster::StepDownReason::shutdown)).IgnoreError();
+  const std::shared_ptr<backend::Backend> backend = self.backend();  // shared with the member
+  if (const absl::Status corruption = backend->corruption().structure(); !is_copying_ && !corruption.ok())
+    backend->stop_for_repair(corruption, backend::Engine::NextOpen::refuses);
 }
 
 }  // namespace holdfast::jobs

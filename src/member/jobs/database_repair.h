@@ -44,21 +44,18 @@ class DatabaseRepair : public PeriodicJob {
 
  private:
   void run() override;
+  void on_stop() override;
   std::vector<membership::MemberRecord> others() const;
   void report(const backend::CorruptionReport& corruption);
   void report_record(const std::string& key);
   // Sends the request to the member that `turn` selects.
-  void send(size_t turn, cluster::RepairRequest request, cluster::RemoteCluster::Done<cluster::RepairResponse> done);
+  env::Pending<absl::StatusOr<cluster::RepairResponse>> send(size_t turn, cluster::RepairRequest request);
   void step_down();
-  void fetch_records();
-  void repair(const std::vector<std::string>& keys, cluster::RepairResponse response);
-  void store_copies(std::vector<backend::StoredRecord> records);
-  void rebuild(std::vector<backend::StoredRecord> offered);
-  void on_rebuild_step(absl::StatusOr<backend::RebuildProgress> progress, bool has_offered);
+  env::Async<> fetch_records();
+  void store_copies(std::vector<backend::StoredRecord> records, Task done);
+  env::Async<> rebuild();
   bool quorum_needs_this_member() const;
-  void restart_if_a_member_can_help();
-  void restart_if_peers_keep_a_quorum(Index needed);
-  void restart_with_database(Index needed);
+  env::Async<> restart_if_a_member_can_help();
 
   const Parts parts_;
   const std::string advice_;
@@ -66,9 +63,8 @@ class DatabaseRepair : public PeriodicJob {
   env::Gauge& corrupt_structure_;
   env::Counter& repaired_records_;
   env::Counter& rebuilds_;
-  bool is_fetching_ = false, is_rebuilding_ = false, is_restarting_ = false;
+  env::Workflow fetching_, rebuilding_, restarting_;
   size_t record_turns_ = 0, gap_turns_ = 0, database_turns_ = 0;
-  std::string last_requested_;               // the key of a corrupt record
   std::optional<env::Instant> stuck_since_;  // the rebuild has failed or lacks records
   bool is_copying_ = false;                  // the last step of the rebuild made progress
   env::Instant next_rebuild_, rebuilt_at_, next_survey_;

@@ -4,6 +4,7 @@
 
 #include "cluster/identity_rules.h"
 #include "fmt/format.h"
+#include "jobs/awaitables.h"
 #include "wal/replay.h"
 
 namespace holdfast::jobs {
@@ -28,22 +29,18 @@ DirectoryMonitor::DirectoryMonitor(Parts parts)
 
 void DirectoryMonitor::run() {
   failed_checks_ = find_detached_path().empty() ? 0 : failed_checks_ + 1;
-  if (failed_checks_ < kFailedChecksMin || is_querying_) return;
-  is_querying_ = true;
-  cluster::MemberStatus self = parts_.own_status();
-  std::erase_if(self.members, [&](const membership::MemberRecord& member) { return member.id == self.id; });
-  cluster::StatusSurvey{parts_.executor, parts_.remote, parts_.config.election_timeout()}.query_members(
-      std::move(self.members), [this](const cluster::MemberStatuses& others) {
-        is_querying_ = false;
-        if (!stopped()) decide(others);
-      });
+  if (failed_checks_ >= kFailedChecksMin && !is_busy()) spawn(restart_if_spared());
 }
 
-void DirectoryMonitor::decide(const cluster::MemberStatuses& others) {
+env::Async<> DirectoryMonitor::restart_if_spared() {
+  cluster::MemberStatus self = parts_.own_status();
+  std::erase_if(self.members, [&](const membership::MemberRecord& member) { return member.id == self.id; });
+  const cluster::MemberStatuses others = co_await query_members(
+      {parts_.executor, parts_.remote, parts_.config.election_timeout()}, std::move(self.members));
   const cluster::Environment& environment = parts_.environment;
   const std::string path = find_detached_path();
   const absl::StatusOr<bool> finds_wal = wal::exists(environment.files, parts_.config.wal_path());
-  if (path.empty() || !finds_wal.ok()) return;
+  if (path.empty() || !finds_wal.ok()) co_return;
   const absl::StatusOr<wal::Metadata> found =
       *finds_wal ? wal::read_metadata(environment.for_wal(), parts_.config.wal_path()) : wal::Metadata();
   const std::string problem = path + " is no longer the directory that this member has opened";
@@ -56,7 +53,7 @@ void DirectoryMonitor::decide(const cluster::MemberStatuses& others) {
                          .found_mount_points = parts_.config.mount_points()},
                         others);
   if (reason.empty()) environment.process.restart(problem + "; restarting with what is there now");
-  if (parts_.executor.now() < next_message_) return;
+  if (parts_.executor.now() < next_message_) co_return;
   next_message_ = parts_.executor.now() + std::chrono::seconds(30);
   environment.log.error(
       problem +

@@ -34,13 +34,12 @@ class DirectoryMonitor final : public PeriodicJob {
 
  private:
   void run() override;
-  void decide(const cluster::MemberStatuses& others);
+  env::Async<> restart_if_spared();
 
   const Parts parts_;
   const env::Instant began_;
   datadir::DirectoryProbe probe_;
   std::atomic<uint64_t> failed_checks_ = 0;  // in a row
-  bool is_querying_ = false;
   env::Instant next_message_;
 };
 

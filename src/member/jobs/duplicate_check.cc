@@ -7,6 +7,7 @@
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "datadir/member_identity.h"
+#include "jobs/awaitables.h"
 
 namespace holdfast::jobs {
 
@@ -22,7 +23,7 @@ DuplicateCheck::DuplicateCheck(Parts parts)
 void DuplicateCheck::run() {
   const env::Instant now = parts_.executor.now();
   const bool is_due = !has_verdict_ && now >= next_attempt_;
-  if (is_querying_ || !(is_due || is_duplicate_ || parts_.reports.is_refused())) return;
+  if (is_busy() || !(is_due || is_duplicate_ || parts_.reports.is_refused())) return;
   cluster::MemberStatus self = parts_.own_status();
   if (self.members.size() <= 1 && !is_duplicate_) {
     has_verdict_ = !self.members.empty();  // the copy of a single member is a cluster of its own, as in etcd
@@ -32,15 +33,12 @@ void DuplicateCheck::run() {
   next_attempt_ = now + std::min<env::Duration>((now - started_) / 4, std::chrono::minutes(1));
   for (membership::MemberRecord& member : self.members)
     if (member.id == self.id && stored_at_ > self.applied) member.peer_urls = stored_urls_;
-  is_querying_ = true;
-  cluster::StatusSurvey{parts_.executor, &parts_.remote, parts_.config.election_timeout()}.query_members(
-      self.members, [this, self](const cluster::MemberStatuses& statuses) {
-        is_querying_ = false;
-        if (!stopped()) conclude(self, statuses);
-      });
+  spawn(check(std::move(self)));
 }
 
-void DuplicateCheck::conclude(const cluster::MemberStatus& self, const cluster::MemberStatuses& statuses) {
+env::Async<> DuplicateCheck::check(cluster::MemberStatus self) {
+  const cluster::MemberStatuses statuses =
+      co_await query_members({parts_.executor, &parts_.remote, parts_.config.election_timeout()}, self.members);
   const auto own_urls = [&](const cluster::MemberStatus& status) {
     const auto own = std::ranges::find(status.members, self.id, &membership::MemberRecord::id);
     return own == status.members.end() ? std::vector<std::string>() : own->peer_urls;
@@ -66,7 +64,7 @@ void DuplicateCheck::conclude(const cluster::MemberStatus& self, const cluster::
         "and restart this member and its peers",
         {{"marker", datadir::marker_path(parts_.config, datadir::Marker::duplicate)}});
   }
-  if (is_duplicate_ == was_duplicate) return;
+  if (is_duplicate_ == was_duplicate) co_return;
   if (!is_duplicate_) log.info("the stored peer URL now leads to this process; continuing as the member");
   parts_.impose_fence(is_duplicate_ ? consensus::Fence::duplicate : consensus::Fence::none);
   datadir::set_marker_later(parts_.bulk, parts_.environment, parts_.config, datadir::Marker::duplicate, is_duplicate_);

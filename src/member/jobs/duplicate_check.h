@@ -32,10 +32,10 @@ class DuplicateCheck final : public PeriodicJob {
 
  private:
   void run() override;
-  void conclude(const cluster::MemberStatus& self, const cluster::MemberStatuses& statuses);
+  env::Async<> check(cluster::MemberStatus self);
 
   const Parts parts_;
-  bool is_duplicate_ = false, has_verdict_ = false, is_querying_ = false;
+  bool is_duplicate_ = false, has_verdict_ = false;
   std::vector<std::string> stored_urls_;  // of this member, according to the peer that was furthest ahead
   Index stored_at_;                       // that peer's applied index
   const env::Instant started_ = parts_.executor.now();

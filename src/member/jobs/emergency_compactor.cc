@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <utility>
 
+#include "api/quota.h"
 #include "base/errors.h"
 #include "base/wire.h"
+#include "jobs/awaitables.h"
 #include "mvcc/key_index.h"
 
 namespace holdfast::jobs {
@@ -21,29 +23,10 @@ constexpr env::Duration kStepInterval = std::chrono::milliseconds(50), kStatuses
 // The database of another member may be slightly larger.
 int64_t largest_size(const SpaceReport& report) { return report.size + report.size / 50; }
 
-// kube-apiserver first writes compact_rev_key after five minutes. Events may have a cluster of their own.
-bool is_used_by_kubernetes(const mvcc::KeyIndex& index) {
-  constexpr std::string_view kPrefixes[] = {"compact_rev_key", "/registry/namespaces/kube-system", "/registry/events/"};
-  return std::ranges::any_of(kPrefixes,
-                             [&](std::string_view prefix) { return index.usage_of_prefix(prefix).revisions > 0; });
-}
-
 }  // namespace
 
 uint64_t compacts_at_bytes(const cluster::MemberConfig& config) {
   return config.quota_like_etcd ? 0 : std::max<int64_t>(api::Quota(config.quota_backend_bytes).limit_bytes(), 0);
-}
-
-// With the default quota, the ceilings are 90, 91 and 92.5 % of it.
-limits::DatabaseRoom database_room(int64_t quota, const consensus::MemberInfo& member) {
-  if (quota == 0 || member.quota_size() < quota / 2) return {};
-  const std::shared_ptr<mvcc::Store> store = member.store();
-  const int64_t room = size_to_end_alarm(quota) - store->index().usage_of_prefix("").live_bytes, percent = quota / 100;
-  if (room > quota / 4 || !is_used_by_kubernetes(store->index())) return {};
-  const bool is_too_late = room < 2 * percent;  // as after a migration; only deletions can still help
-  return {.growth = room - 5 * percent,
-          .update = room - 4 * percent,
-          .deletion = is_too_late ? INT64_MAX : room - 5 * percent / 2};
 }
 
 std::string_view reason_to_keep_history(const SpaceReport& report) {
@@ -83,22 +66,21 @@ void EmergencyCompactor::run() {
   if (!is_full) logged_reason_ = {};
   if (!is_full || parts_.member.leader() != parts_.member.member_id()) return;
   const std::shared_ptr<mvcc::Store> store = parts_.member.store();
-  if (!is_used_by_kubernetes(store->index())) return;
-  store->expedite_compactions(mvcc::CompactionUrgency::critical);
-  if (is_busy_ || store->is_compacting()) return run_after(kStepInterval);
-  if (parts_.executor.now() < statuses_expire_) return decide();
-  is_busy_ = true;
-  parts_.get_statuses([this](cluster::MemberStatuses statuses) {
-    is_busy_ = false;
-    statuses_ = std::move(statuses);
-    statuses_expire_ = parts_.executor.now() + kStatusesMaxAge;
-    run_now();
-  });
+  if (!store->is_used_by_kubernetes()) return;
+  store->expedite_compactions(mvcc::CompactionUrgency::urgent);
+  if (is_busy() || store->is_compacting()) return run_after(kStepInterval);
+  spawn(parts_.executor.now() < statuses_expire_ ? compact() : refresh_statuses());
+}
+
+env::Async<> EmergencyCompactor::refresh_statuses() {
+  statuses_ = co_await env::call<cluster::MemberStatuses>(parts_.get_statuses);
+  statuses_expire_ = parts_.executor.now() + kStatusesMaxAge;
+  run_after({});
 }
 
 // Each step discards the older half of the history, so that lists and watches that lag a little can continue.
-void EmergencyCompactor::decide() {
-  const std::shared_ptr<mvcc::Store> store = parts_.member.store();
+env::Async<> EmergencyCompactor::compact() {
+  std::shared_ptr<mvcc::Store> store = parts_.member.store();
   const MemberId self = parts_.member.member_id();
   statuses_[self] = cluster::MemberStatus{
       .id = self, .has_full_disk = parts_.member.has_low_disk(), .compacts_at_bytes = compacts_at_bytes(parts_.config)};
@@ -107,10 +89,11 @@ void EmergencyCompactor::decide() {
   if (const std::string_view reason = reason_to_keep_history(report); !reason.empty()) {
     if (logged_reason_ != reason) parts_.log.warn("not compacting the full database", {{"reason", reason}});
     logged_reason_ = reason;
-    return;
+    co_return;
   }
   const int64_t oldest = store->compacted_revision().value, current = store->current_revision().value;
-  if (oldest == current) return;
+  store = nullptr;  // a snapshot may replace it
+  if (oldest == current) co_return;
   // A disk stays full until the defragmentation, so the steps for it wait for that.
   const auto quota = static_cast<int64_t>(compacts_at_bytes(parts_.config));
   const env::Duration pause = has_space_again(largest_size(report), quota) ? kDiskStepInterval : kStepInterval;
@@ -125,14 +108,11 @@ void EmergencyCompactor::decide() {
        {"history-bytes", report.usage.bytes - report.usage.live_bytes}});
   std::string request;
   wire::Writer(request).put_nonzero_int64(etcdserverpb::CompactionRequest::kRevisionFieldNumber, revision);
-  is_busy_ = true;
-  parts_.proposer.propose({.reply_on = &parts_.executor}, api::Command::compaction, request,
-                          [this, pause](std::unique_ptr<apply::Result> result) {
-                            is_busy_ = false;
-                            run_after(result->status.ok() ? pause : kStatusesMaxAge);
-                            if (result->status.ok()) return compactions_.increment();
-                            parts_.log.warn("failed to compact", {{"error", message(result->status)}});
-                          });
+  const absl::Status status =
+      co_await propose(parts_.proposer, {.reply_on = &parts_.executor}, api::Command::compaction, request);
+  run_after(status.ok() ? pause : kStatusesMaxAge);
+  if (status.ok()) co_return compactions_.increment();
+  parts_.log.warn("failed to compact", {{"error", message(status)}});
 }
 
 }  // namespace holdfast::jobs

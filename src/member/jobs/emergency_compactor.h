@@ -8,17 +8,12 @@
 
 #include "cluster/member_config.h"
 #include "jobs/space_monitor.h"
-#include "limits/prefix_rules.h"
 #include "mvcc/usage.h"
 
 namespace holdfast::jobs {
 
 // Returns this member's MemberStatus::compacts_at_bytes.
 uint64_t compacts_at_bytes(const cluster::MemberConfig& config);
-
-// Returns the room that keeps the live data of a Kubernetes cluster so small that a compaction can always end the alarm.
-// Other clusters have unlimited room. Any thread.
-limits::DatabaseRoom database_room(int64_t quota, const consensus::MemberInfo& member);
 
 // What the leader knows during the alarm.
 struct SpaceReport {
@@ -45,13 +40,13 @@ class EmergencyCompactor final : public PeriodicJob {
 
  private:
   void run() override;
-  void decide();
+  env::Async<> refresh_statuses();
+  env::Async<> compact();
 
   const Parts parts_;
   env::Counter& compactions_;
   cluster::MemberStatuses statuses_;
   env::Instant statuses_expire_;
-  bool is_busy_ = false;
   std::string_view logged_reason_;  // during this alarm
 };
 

@@ -7,6 +7,7 @@
 #include "cluster/identity_rules.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
+#include "jobs/awaitables.h"
 
 namespace holdfast::jobs {
 
@@ -30,7 +31,7 @@ bool HistoryCheck::is_overdue() const {
 
 void HistoryCheck::run() {
   const consensus::GuardedNode& node = parts_.raft.guarded_node();
-  if (is_querying_) return;
+  if (is_busy()) return;
   if (!node.pending_learners_of_sole_voter()) {
     // A rolled-back member may still be replaying its log.
     if (node.applied() >= node.committed() || node.has_leader()) return allow_leading();
@@ -44,17 +45,14 @@ void HistoryCheck::run() {
   for (const auto& [name, urls] : listed)
     if (name != parts_.config.name) others.push_back(urls);
   if (others.empty()) return allow_leading();
-  is_querying_ = true;
-  cluster::StatusSurvey{parts_.raft.executor(), &parts_.remote, 2 * parts_.config.election_timeout()}.query(
-      std::move(others), [this](const cluster::StatusSurvey::Responses& responses) {
-        is_querying_ = false;
-        if (!stopped()) conclude(responses);
-      });
+  spawn(compare_with(std::move(others)));
 }
 
-void HistoryCheck::conclude(const cluster::StatusSurvey::Responses& responses) {
+env::Async<> HistoryCheck::compare_with(std::vector<std::vector<std::string>> others) {
+  const cluster::StatusSurvey::Responses responses = co_await query_machines(
+      {parts_.raft.executor(), &parts_.remote, 2 * parts_.config.election_timeout()}, std::move(others));
   const auto pending = parts_.raft.guarded_node().pending_learners_of_sole_voter();
-  if (!pending) return;
+  if (!pending) co_return;
   const cluster::MemberStatus self = parts_.own_status();
   const Index last = parts_.raft.node().raft().log().last_index();
   bool all_agree = true;
@@ -65,8 +63,8 @@ void HistoryCheck::conclude(const cluster::StatusSurvey::Responses& responses) {
     const bool has_responded = other.ok() || cluster::runs_etcd(other);
     all_agree = all_agree && evidence.empty() && (state_ == State::contradicted ? is_known : has_responded);
   }
-  if (all_agree || is_overdue()) return allow_leading();
-  if (state_ == State::may_lead || parts_.raft.executor().now() < next_message_) return;
+  if (all_agree || is_overdue()) co_return allow_leading();
+  if (state_ == State::may_lead || parts_.raft.executor().now() < next_message_) co_return;
   next_message_ = parts_.raft.executor().now() + std::chrono::minutes(1);
   parts_.environment.log.warn(
       "this member is the only voter; waiting for the other listed members before it leads alone",

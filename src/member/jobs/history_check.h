@@ -5,6 +5,7 @@
 
 #include <functional>
 #include <string>
+#include <vector>
 
 #include "cluster/member_config.h"
 #include "cluster/remote_cluster.h"
@@ -29,7 +30,7 @@ class HistoryCheck final : public PeriodicJob {
  private:
   using State = consensus::GuardedNode::SoleVoterCheck;
   void run() override;
-  void conclude(const cluster::StatusSurvey::Responses& responses);
+  env::Async<> compare_with(std::vector<std::vector<std::string>> others);
   bool is_overdue() const;
   void allow_leading();
   void fence(const cluster::MemberStatus& self, const cluster::MemberStatus& other, const std::string& evidence);
@@ -37,7 +38,6 @@ class HistoryCheck final : public PeriodicJob {
   const Parts parts_;
   const env::Instant began_;
   State state_ = State::unchecked;
-  bool is_querying_ = false;
   env::Instant next_message_;
 };
 

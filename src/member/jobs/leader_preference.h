@@ -31,13 +31,12 @@ class LeaderPreference final : public PeriodicJob {
 
  private:
   void run() override;
-  void step_down();
-  void take_over(const cluster::MemberStatus& self);
-  void pause(env::Duration time);
+  env::Async<> step_down();
+  env::Async<> take_over(cluster::MemberStatus before);
+  void pause(env::Duration time) { next_attempt_ = parts_.executor.now() + time; }
 
   const Parts parts_;
   const Options options_;
-  bool is_busy_ = false;
   Term term_;
   env::Instant next_attempt_, last_request_;
   env::Duration backoff_;  // grows while this member can't keep the leadership

@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "base/mutant.h"
 #include "base/wire.h"
+#include "jobs/awaitables.h"
 
 namespace holdfast::jobs {
 
@@ -19,14 +20,13 @@ LeaseCheckpointer::LeaseCheckpointer(Parts parts)
     : PeriodicJob(parts.executor, kCheckpointInterval, FirstRun::at_start), parts_(parts) {}
 
 void LeaseCheckpointer::run() {
-  if (under_way_ || !parts_.leadership.is_established()) return;
+  if (is_busy() || !parts_.leadership.is_established()) return;
   const auto due = parts_.leases.with(
       [this](lease::Lessor& lessor) { return lessor.checkpoints_due(parts_.executor.now(), kCheckpointsPerEntry); });
-  under_way_ = !due.empty();
-  if (under_way_) propose(due);
+  if (!due.empty()) spawn(save(due));
 }
 
-void LeaseCheckpointer::propose(const std::vector<lease::Checkpoint>& checkpoints) {
+env::Async<> LeaseCheckpointer::save(std::vector<lease::Checkpoint> checkpoints) {
   std::string request, one;  // LeaseCheckpointRequest{checkpoints = 1: {ID = 1, remaining_TTL = 2}}
   for (const lease::Checkpoint& checkpoint : checkpoints) {
     one.clear();
@@ -34,12 +34,9 @@ void LeaseCheckpointer::propose(const std::vector<lease::Checkpoint>& checkpoint
     wire::Writer(one).put_nonzero_int64(2, checkpoint.remaining_ttl);
     wire::Writer(request).put_bytes(1, one);
   }
-  parts_.proposer.propose({.reply_on = &parts_.executor, .only_as_leader = true}, api::Command::lease_checkpoint,
-                          request, [this](std::unique_ptr<apply::Result> result) {
-                            under_way_ = false;
-                            if (!result->status.ok())
-                              parts_.log.warn("failed to checkpoint leases", {{"error", message(result->status)}});
-                          });
+  const absl::Status status = co_await propose(parts_.proposer, {.reply_on = &parts_.executor, .only_as_leader = true},
+                                               api::Command::lease_checkpoint, request);
+  if (!status.ok()) parts_.log.warn("failed to checkpoint leases", {{"error", message(status)}});
 }
 
 namespace {

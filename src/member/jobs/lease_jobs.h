@@ -33,10 +33,9 @@ class LeaseCheckpointer : public PeriodicJob {
 
  private:
   void run() override;
-  void propose(const std::vector<lease::Checkpoint>& checkpoints);
+  env::Async<> save(std::vector<lease::Checkpoint> checkpoints);
 
   const Parts parts_;
-  bool under_way_ = false;
 };
 
 // Revokes expired leases while this member is the leader (etcd revokeExpiredLeases; LEA-13, LEA-14, TRP-25). It

@@ -29,6 +29,9 @@ void PeerCache::refresh(env::Duration age_max) {
   std::erase_if(queried_at_, is_gone);
   const MutexLock lock(mutex_);
   std::erase_if(peers_, is_gone);
+  limits::ApplyLimits limits;
+  for (const auto& [id, peer] : peers_) limits.lower_to(peer.limits);
+  parts_.publish(limits);
 }
 
 void PeerCache::query(const membership::MemberRecord& member) {
@@ -46,6 +49,8 @@ void PeerCache::query(const membership::MemberRecord& member) {
           peer.mount_points = status->mount_points;
           peer.quota = static_cast<int64_t>(status->compacts_at_bytes);
           peer.fragmented_percent = status->fragmented_percent;
+          peer.compares_hashes = status->compares_hashes;
+          peer.limits = status->limits;
           if (status->unix_ms > 0 && status->unix_ms < INT64_MAX / 2'000'000)
             peer.clock_offset = status->unix_ms * 1'000'000 - (began + took / 2).nanoseconds;
         }

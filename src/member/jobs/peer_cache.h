@@ -1,4 +1,4 @@
-// PeerCache caches each peer's mount points, quota, clock offset and heap fragmentation. It queries a peer when the peer
+// PeerCache caches each peer's mount points, limits, clock offset and heap fragmentation. It queries a peer when the peer
 // connects, and then once a minute, or every two seconds while any peer reports fragmentation. An entry remains while
 // its peer is down. Thread-safe.
 #pragma once
@@ -21,6 +21,8 @@ class PeerCache final : public PeriodicJob {
     const consensus::MemberInfo& member;
     cluster::RemoteCluster* remote;                         // may be null
     std::function<env::Instant(MemberId)> connected_since;  // zero without a connection
+    // Gets the smallest limits. Those of a peer that is down count too, because it must apply what it has missed.
+    std::function<void(const limits::ApplyLimits&)> publish = [](const limits::ApplyLimits&) {};
   };
   explicit PeerCache(Parts parts)
       : PeriodicJob(parts.executor, std::chrono::milliseconds(500), FirstRun::at_start), parts_(std::move(parts)) {}
@@ -30,6 +32,8 @@ class PeerCache final : public PeriodicJob {
     env::MountPoints mount_points = {};
     int64_t quota = 0;  // MemberStatus::compacts_at_bytes
     uint64_t fragmented_percent = 0;
+    bool compares_hashes = false;
+    limits::ApplyLimits limits = {};
     // Its wall clock minus this member's monotonic clock, in nanoseconds. etcd doesn't tell it.
     std::optional<int64_t> clock_offset = {};
   };

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/task.h"
+#include "env/async.h"
 #include "env/executor.h"
 #include "jobs/background_job.h"
 
@@ -30,6 +31,7 @@ class PeriodicJob : public BackgroundJob {
   void stop() final {
     executor_.post([this] {
       finish();
+      workflow_.stop();
       on_stop();
     });
   }
@@ -63,6 +65,9 @@ class PeriodicJob : public BackgroundJob {
     executor_.cancel(std::exchange(timer_, 0));
   }
   bool stopped() const { return stopped_; }
+  // For work that outlasts run(), one at a time. stop() cancels it.
+  void spawn(env::Async<> work) { workflow_.start(std::move(work)); }
+  bool is_busy() const { return workflow_.is_running(); }
 
  private:
   env::Executor& executor_;
@@ -70,13 +75,13 @@ class PeriodicJob : public BackgroundJob {
   const FirstRun first_run_;
   env::TimerId timer_ = 0;
   bool stopped_ = false;
+  env::Workflow workflow_;
 };
 
 class PeriodicTask final : public PeriodicJob {
  public:
   PeriodicTask(env::Executor& executor, env::Duration interval, FirstRun first_run, Task task)
       : PeriodicJob(executor, interval, first_run), task_(std::move(task)) {}
-  using PeriodicJob::stopped;
 
  private:
   void run() override { task_(); }

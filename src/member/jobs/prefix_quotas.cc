@@ -99,8 +99,19 @@ void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules
           .store = [this] { return parts_.member.store(); },
           .waits = parts_.waits,
           .on_refused = std::bind_front(&PrefixQuotas::on_refused, this),
-          .database_room = [this] { return database_room(); },
-          .index_room = [this] { return index_room(); },
+          .rooms = [this] { return rooms(); },
+          .catch_up =
+              [&raft = parts_.raft,
+               &reader = parts_.reader](const std::shared_ptr<std::optional<absl::Status>>& result) {
+                reader.wait_before_write({.reply_on = &raft.executor()}, [&raft, result](absl::Status status) {
+                  *result = std::move(status);
+                  raft.schedule_ready();
+                });
+              },
+          .raise_alarm =
+              [this](Task then) {
+                raise_space_alarm(parts_.member, parts_.proposer, parts_.raft.executor(), parts_.log, std::move(then));
+              },
           .on_may_refuse = std::bind_front(&server::AuthPrecheck::set_checks_permissions, &parts_.auth_precheck)},
       consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
                                      kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
@@ -118,7 +129,7 @@ void PrefixQuotas::measure() {
     const limits::PrefixRule& rule = current->all()[next_rule_++ % current->all().size()];
     FullestPrefix fullest{store->index(), *current, rule};
     fullest.search("", 0);
-    const std::string problem = find_problem(*current, rule, fullest.found.usage.bytes, store->index());
+    const std::string problem = find_problem(rule, fullest.found.usage.bytes, store->index());
     const MutexLock lock(mutex_);
     RuleState& state = state_.by_pattern[rule.pattern];
     if (state.problem != problem && !problem.empty())
@@ -136,16 +147,13 @@ void PrefixQuotas::measure() {
   }
 }
 
-std::string PrefixQuotas::find_problem(const limits::PrefixRules& rules, const limits::PrefixRule& rule,
-                                       int64_t used_bytes, const mvcc::KeyIndex& index) const {
+std::string PrefixQuotas::find_problem(const limits::PrefixRule& rule, int64_t used_bytes,
+                                       const mvcc::KeyIndex& index) const {
   if (rule.line == 0) return "";
-  const auto has_keys = [&](const std::string& prefix) { return index.usage_of_prefix(prefix).revisions > 0; };
-  if (rules.endangers_leader_election(rule) && has_keys("/registry/leases/"))
-    return "can break Kubernetes' leader election; add the line `preset kubernetes`";
   const int64_t quota = api::Quota(parts_.config.quota_backend_bytes).limit_bytes();
   if (rule.refuses_writes() && quota > 0 && rule.limit_bytes > quota)
     return fmt::format("has a limit above the database's quota of {}", human_bytes(quota));
-  return has_keys("") && used_bytes == 0 ? "matches no key" : "";
+  return used_bytes == 0 && index.usage_of_prefix("").revisions > 0 ? "matches no key" : "";
 }
 
 void PrefixQuotas::on_refused(const limits::PrefixRule& rule, std::string_view prefix, int64_t bytes) {
@@ -173,30 +181,59 @@ std::shared_ptr<const limits::PrefixRules> PrefixQuotas::rules() const {
   return state_.rules;
 }
 
-limits::DatabaseRoom PrefixQuotas::database_room() const {
-  const auto own_quota = static_cast<int64_t>(compacts_at_bytes(parts_.config));
-  return jobs::database_room(std::min(own_quota, parts_.peers.smallest_quota()), parts_.member);
+limits::ByResource<limits::Room> PrefixQuotas::rooms() const {
+  using enum limits::Resource;
+  const std::shared_ptr<mvcc::Store> store = parts_.member.store();
+  const bool is_shrinking = !parts_.config.quota_like_etcd && store->is_compacting();  // before the size is read
+  const int64_t size = parts_.member.quota_size();
+  const limits::IndexUsage usage = index_usage();
+  limits::ByResource<limits::Room> rooms;
+  rooms[database] =
+      limits::database_room(api::Quota(parts_.config.quota_backend_bytes).limit_bytes(), size, is_shrinking);
+  // Any member can raise the alarm.
+  const int64_t quota = std::min(static_cast<int64_t>(compacts_at_bytes(parts_.config)), parts_.peers.smallest_quota());
+  if (quota > 0 && size >= quota / 2 && store->is_used_by_kubernetes())
+    rooms[live_data] = limits::live_data_room(quota, store->index().usage_of_prefix("").live_bytes);
+  rooms[live_index] = limits::live_index_room(usage);
+  rooms[index] = limits::index_room(usage);
+  return rooms;
+}
+
+uint64_t PrefixQuotas::index_bytes() const {
+  return parts_.member.store()->index().memory_bytes() + parts_.leases.memory_bytes();
 }
 
 // Measuring the fragmentation locks the allocator, so the result is kept for a while, unless the index changes
 // noticeably.
-limits::IndexRoom PrefixQuotas::own_index_room() const {
-  const uint64_t limit = parts_.config.limits.index_memory.value;
-  const uint64_t used = parts_.member.store()->index().memory_bytes() + parts_.leases.memory_bytes();
-  const uint64_t measured = measured_index_bytes_;
+uint64_t PrefixQuotas::fragmented_percent(uint64_t used) const {
+  const uint64_t limit = parts_.config.limits.index_memory.value, measured = measured_index_bytes_;
   const bool has_changed = std::max(used, measured) - std::min(used, measured) > limit / kFragmentationSteps;
   if (has_changed || parts_.executor.now() > fragmentation_expires_.load()) {
     fragmented_percent_ = 100 * std::min(parts_.config.excess_fragmentation(), limit) / limit;
     measured_index_bytes_ = used;
     fragmentation_expires_ = parts_.executor.now() + std::chrono::seconds(fragmented_percent_ > 0 ? 1 : 10);
   }
-  return {.used_percent = 100 * used / limit, .fragmented_percent = fragmented_percent_};
+  return fragmented_percent_;
 }
 
-limits::IndexRoom PrefixQuotas::index_room() const {
-  limits::IndexRoom room = own_index_room();
-  room.fragmented_percent = std::clamp<uint64_t>(parts_.peers.most_fragmented_percent(), room.fragmented_percent, 100);
-  return room;
+limits::IndexUsage PrefixQuotas::index_usage() const {
+  const uint64_t used = index_bytes(), own = parts_.config.limits.index_memory.value;
+  const uint64_t smallest = std::clamp<uint64_t>(parts_.member.peer_limits().index_memory, 1, own);
+  limits::IndexUsage usage{.used = static_cast<int64_t>(used), .live = static_cast<int64_t>(used)};
+  const uint64_t percent = std::clamp<uint64_t>(parts_.peers.most_fragmented_percent(), fragmented_percent(used), 100);
+  if ((100 * used / smallest) + percent >= 50) {  // counting the keys takes a lock
+    const std::shared_ptr<mvcc::Store> store = parts_.member.store();
+    const mvcc::KeyIndex& index = store->index();
+    const int64_t keys = std::max<int64_t>(std::ssize(index), 1), bytes = static_cast<int64_t>(index.memory_bytes());
+    const int64_t older = (index.usage_of_prefix("").revisions - keys) * limits::kIndexBytesPerRevision;
+    usage.live -= bytes - (std::clamp<int64_t>(bytes - older, 0, bytes) / keys * index.alive());
+    usage.deletions = (std::ssize(index) - index.alive()) * limits::kIndexBytesPerDeletion;
+  }
+  // Only a member that came too small can be that far beyond its limit. Refusing writes wouldn't save it.
+  const uint64_t limit = std::cmp_greater(usage.live, smallest + (smallest / 4)) ? own : smallest;
+  usage.limit = static_cast<int64_t>(limit);
+  usage.fragmented = static_cast<int64_t>(limit * percent / 100);
+  return usage;
 }
 
 void PrefixQuotas::export_to(env::Metrics& metrics, bool names_prefixes) const {

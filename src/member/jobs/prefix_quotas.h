@@ -30,6 +30,8 @@ class PrefixQuotas final : public PeriodicJob {
     const PeerCache& peers;
     const apply::GuardedLessor& leases;
     consensus::RaftOwner& raft;
+    consensus::Proposer& proposer;
+    consensus::LinearizableReader& reader;
     consensus::WaitTable& waits;
     server::AuthPrecheck& auth_precheck;
     Logger& log;
@@ -52,9 +54,10 @@ class PrefixQuotas final : public PeriodicJob {
   // Any thread.
   State state() const;
   std::shared_ptr<const limits::PrefixRules> rules() const;
-  limits::DatabaseRoom database_room() const;  // within the smallest quota, because any member can raise the alarm
-  limits::IndexRoom own_index_room() const;
-  limits::IndexRoom index_room() const;  // with the peers' fragmentation, because they apply what this member accepts
+  limits::ByResource<limits::Room> rooms() const;
+  // Of the member that has the least room, because each must apply what this one accepts.
+  limits::IndexUsage index_usage() const;
+  uint64_t own_fragmented_percent() const { return fragmented_percent(index_bytes()); }
   // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
   // A rule's label is its pattern if `names_prefixes` is true or it is from a preset, and otherwise its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;
@@ -64,9 +67,10 @@ class PrefixQuotas final : public PeriodicJob {
   void reload();
   void enforce(const absl::StatusOr<std::string>& text);
   void install_gate(std::shared_ptr<const limits::PrefixRules> rules);
+  uint64_t index_bytes() const;
+  uint64_t fragmented_percent(uint64_t used) const;
   void measure();
-  std::string find_problem(const limits::PrefixRules& rules, const limits::PrefixRule& rule, int64_t used_bytes,
-                           const mvcc::KeyIndex& index) const;
+  std::string find_problem(const limits::PrefixRule& rule, int64_t used_bytes, const mvcc::KeyIndex& index) const;
   void on_refused(const limits::PrefixRule& rule, std::string_view prefix, int64_t bytes);
 
   const Parts parts_;

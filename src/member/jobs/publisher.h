@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
+#include "env/async.h"
 #include "env/executor.h"
 #include "jobs/background_job.h"
 
@@ -24,6 +25,7 @@ class Publisher : public AfterReplayJob {
     ClusterId cluster;
     std::string name;
     std::vector<std::string> client_urls;
+    Revision first_revision = {};  // proposed for a restored cluster; the first announcement in the log wins
   };
   struct Parts {
     env::Executor& executor;
@@ -40,17 +42,16 @@ class Publisher : public AfterReplayJob {
 
  private:
   void on_started() override {}
-  void on_replayed() override { publish(); }
-  void publish();
-  void on_result(const absl::Status& status);
+  void on_replayed() override { workflow_.start(publish()); }
+  env::Async<> publish();
   void look();
   void finish();
 
   const Parts parts_;
   const Attributes attributes_;
   const env::Duration request_timeout_;
-  Task published_;
-  bool stopped_ = false;  // or published
+  Task published_;  // null once it has run, or the job has stopped
+  env::Workflow workflow_;
 };
 
 }  // namespace holdfast::jobs

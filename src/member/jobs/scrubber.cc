@@ -105,6 +105,8 @@ bool Scrubber::is_pass_due() {
 
 void Scrubber::run() {
   if (is_stepping_) return;
+  // A purged segment keeps its disk space while it is open.
+  if (segment_ != nullptr && !parts_.environment.files.exists(segment_->path()).value_or(true)) segment_.reset();
   if (is_pass_due()) {
     progress_ = {.completed_at = progress_.completed_at, .phase = Phase::wal, .position = {}};
     segment_.reset();
@@ -206,10 +208,9 @@ void Scrubber::on_database_step(const absl::StatusOr<std::string>& position) {
   passes_.increment();
 }
 
-// A full disk needs the space of a purged segment that is still open here.
 env::Duration Scrubber::spreading_pause() const {
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-  if (is_urgent_ || suspects_corruption_ || steps_ < kScrubFastSteps || backend->disk_full()) return {};
+  if (is_urgent_ || suspects_corruption_ || steps_ < kScrubFastSteps) return {};
   const uint64_t bytes = static_cast<uint64_t>(backend->size_in_use()) + Thresholds().snapshot_log_bytes;
   return config_.scrub_interval / kScrubIntervalPart / (1 + bytes / config_.thresholds.scrub_step_bytes);
 }

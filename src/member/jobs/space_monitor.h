@@ -12,11 +12,10 @@
 #include <cstdint>
 #include <functional>
 #include <set>
-#include <string>
-#include <vector>
 
 #include "api/quota.h"
 #include "base/log.h"
+#include "cluster/member_config.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
@@ -25,6 +24,7 @@
 #include "env/process.h"
 #include "jobs/corruption_monitor.h"
 #include "jobs/periodic_job.h"
+#include "limits/write_room.h"
 #include "server/leader_transfer.h"
 
 namespace holdfast::jobs {
@@ -32,14 +32,18 @@ namespace holdfast::jobs {
 // Gets the status of all other members. The callback runs on the job's executor.
 using GetStatuses = std::function<void(UniqueFunction<void(cluster::MemberStatuses)>)>;
 
-// Returns the largest database that is far enough below `quota`, which must be positive, to end the alarm.
-int64_t size_to_end_alarm(int64_t quota);
+// Raises the member's NOSPACE alarm for its quota, unless it is active. Calls `then` even if that fails.
+void raise_space_alarm(const consensus::MemberInfo& member, consensus::Proposer& proposer, env::Executor& reply_on,
+                       Logger& log, Task then);
 // A quota of 0 or less is unlimited.
-inline bool has_space_again(int64_t size, int64_t quota) { return quota <= 0 || size <= size_to_end_alarm(quota); }
+inline bool has_space_again(int64_t size, int64_t quota) {
+  return quota <= 0 || size <= limits::size_to_end_alarm(quota);
+}
 
 class SpaceMonitor : public PeriodicJob {
  public:
   struct Parts {
+    const cluster::MemberConfig& config;
     env::Executor& executor;
     consensus::Proposer& proposer;
     const consensus::MemberInfo& member;
@@ -54,32 +58,19 @@ class SpaceMonitor : public PeriodicJob {
     env::Metrics& metrics;
     Logger& log;
   };
-  struct Options {
-    env::Duration interval;
-    int64_t quota_backend_bytes;
-    bool quota_like_etcd;
-    std::vector<std::string> directories;  // of the database and of the WAL
-  };
-  SpaceMonitor(Parts parts, Options options);
+  explicit SpaceMonitor(Parts parts);
 
  private:
   void run() override;
-  double used_part_of_quota() const;
   void warn_about_quota(double used);
   bool is_disk_full();
-  void expedite_compactions(double used, bool disk_full);
-  void decide_about_full_disk(const cluster::MemberStatuses& statuses);
-  void raise();
-  void step_down();
+  env::Async<> decide_about_full_disk();
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
-  bool has_alarm() const;
   bool may_clear_alarms() const;
-  void clear_alarm_without_etcd(MemberId owner);  // 0: that of any member that is down
-  void clear_alarm(MemberId owner);
+  env::Async<> clear_alarm_without_etcd(MemberId owner);  // 0: that of any member that is down
 
   const Parts parts_;
-  const Options options_;
-  const api::Quota quota_;
+  const int64_t quota_ = api::Quota(parts_.config.quota_backend_bytes).limit_bytes();
   env::Gauge& used_ratio_;
   env::Gauge& warning_;
   OrphanedAlarms orphaned_alarms_{parts_.member};
@@ -89,7 +80,6 @@ class SpaceMonitor : public PeriodicJob {
   bool gave_up_leadership_ = false;    // since the disk became full
   bool has_missed_responses_ = false;  // at the last decision
   env::Instant next_decision_;
-  bool busy_ = false;                // an alarm is being changed
   env::Instant next_query_at_;       // when to look for etcd members again
   env::Instant next_search_at_;      // for the alarm of a member that is down
   MemberId silent_owner_;            // found by the last search

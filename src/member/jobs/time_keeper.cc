@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "jobs/awaitables.h"
 #include "mvcc/store.h"
 
 namespace holdfast::jobs {
@@ -52,12 +53,12 @@ void TimeKeeper::run() {
   if (parts_.reader.can_read_now()) current_until_ = now + kLagMax;  // a single member needn't wake other threads
   sample();
   if (!is_confirmed || !keeps_up()) run_after(std::chrono::milliseconds(250));
-  if (is_reading_ || !parts_.member.leader() || now + kRenewalMargin < current_until_.load()) return;
-  is_reading_ = true;
-  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, now](const absl::Status& status) {
-    is_reading_ = false;
-    if (status.ok()) current_until_ = now + kLagMax;
-  });
+  if (!is_busy() && parts_.member.leader() && now + kRenewalMargin >= current_until_.load()) spawn(catch_up());
+}
+
+env::Async<> TimeKeeper::catch_up() {
+  const env::Instant began = parts_.executor.now();
+  if ((co_await wait_read(parts_.reader, {.reply_on = &parts_.executor})).ok()) current_until_ = began + kLagMax;
 }
 
 int64_t TimeKeeper::confirmed_time() const {

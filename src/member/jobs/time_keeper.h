@@ -55,10 +55,10 @@ class TimeKeeper final : public PeriodicJob {
     Revision revision;
   };
   void run() override;
+  env::Async<> catch_up();
   void sample();
 
   const Parts parts_;
-  bool is_reading_ = false;  // used on the executor
   std::atomic<env::Instant> current_until_;
   std::atomic<int64_t> confirmed_offset_ = 0;  // 0: none
   std::atomic<int64_t> deficit_ = 0;

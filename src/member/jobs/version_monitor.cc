@@ -4,6 +4,7 @@
 
 #include "apply/serialize.h"
 #include "base/errors.h"
+#include "jobs/awaitables.h"
 #include "membership.pb.h"
 #include "membership/version.h"
 #include "server/downgrades.h"
@@ -71,15 +72,11 @@ void VersionMonitor::check_soon() {
 }
 
 void VersionMonitor::run() {
-  if (busy_ || parts_.member.leader() != parts_.member.member_id()) return;
-  busy_ = true;
-  parts_.query([this](cluster::MemberVersions versions) {
-    busy_ = false;
-    if (!stopped()) decide(versions);
-  });
+  if (!is_busy() && parts_.member.leader() == parts_.member.member_id()) spawn(update());
 }
 
-void VersionMonitor::decide(const cluster::MemberVersions& versions) {
+env::Async<> VersionMonitor::update() {
+  const auto versions = co_await env::call<cluster::MemberVersions>(parts_.query);
   const Version own = membership::own_version();
   for (const auto& [id, version] : versions) {
     const auto parsed = version ? membership::parse_version(version->server) : std::nullopt;
@@ -90,32 +87,21 @@ void VersionMonitor::decide(const cluster::MemberVersions& versions) {
   }
   const auto cluster = parts_.member.cluster();
   const auto next = next_cluster_version(*cluster, lowest_version(versions));
-  if (!next.ok()) return parts_.log.error("Failed to monitor cluster version", {{"error", message(next.status())}});
+  if (!next.ok()) co_return parts_.log.error("Failed to monitor cluster version", {{"error", message(next.status())}});
   const std::optional<Version>& version = *next;
-  if (!version) return;
+  if (!version) co_return;
   if (const std::optional<Version> current = cluster->version())
     parts_.log.audited(Audited::version, LogLevel::info, "updating cluster version using v3 API",
                        {{"from", current->major_minor()}, {"to", version->major_minor()}});
   else
     parts_.log.info("setting up initial cluster version using v3 API", {{"cluster-version", version->major_minor()}});
-  propose(*version);
-}
-
-void VersionMonitor::propose(const Version& version) {
-  busy_ = true;
   membershippb::ClusterVersionSetRequest request;
-  request.set_ver(version.to_string());
-  parts_.proposer.propose({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
-                          api::Command::cluster_version_set, apply::serialize_small(request),
-                          [this, version](std::unique_ptr<apply::Result> result) {
-                            busy_ = false;
-                            if (result->status.ok()) {
-                              parts_.log.info("cluster version is updated",
-                                              {{"cluster-version", version.major_minor()}});
-                            } else {
-                              parts_.log.warn("failed to update cluster version", {{"error", message(result->status)}});
-                            }
-                          });
+  request.set_ver(version->to_string());
+  const absl::Status status = co_await propose(
+      parts_.proposer, {.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
+      api::Command::cluster_version_set, apply::serialize_small(request));
+  if (!status.ok()) co_return parts_.log.warn("failed to update cluster version", {{"error", message(status)}});
+  parts_.log.info("cluster version is updated", {{"cluster-version", version->major_minor()}});
 }
 
 void ReleaseMonitor::run() {
@@ -126,14 +112,14 @@ void ReleaseMonitor::run() {
       parts_.log.warn("a member runs a release of etcd that applies some entries differently from later ones",
                       {{"version", oldest.to_string()}, {"safe-since", api::safe_releases()}});
   }
-  if (busy_ || oldest == api::kOwnRelease) return;
+  if (is_busy() || oldest == api::kOwnRelease) return;
   const api::Release present = parts_.releases.oldest_present(*parts_.member.cluster()).value_or(oldest);
-  if (present <= oldest) return;
-  busy_ = true;
-  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, present](const absl::Status& status) {
-    busy_ = false;
-    if (status.ok() && !stopped()) parts_.releases.raise(*parts_.member.cluster(), present);
-  });
+  if (present > oldest) spawn(raise_to(present));
+}
+
+env::Async<> ReleaseMonitor::raise_to(api::Release present) {
+  if ((co_await wait_read(parts_.reader, {.reply_on = &parts_.executor})).ok())
+    parts_.releases.raise(*parts_.member.cluster(), present);
 }
 
 bool all_run(const cluster::MemberVersions& versions, const Version& target) {
@@ -150,28 +136,19 @@ DowngradeMonitor::DowngradeMonitor(Parts parts, env::Duration interval, env::Dur
 
 void DowngradeMonitor::run() {
   const auto cluster = parts_.member.cluster();
-  if (busy_ || !cluster->downgrade().enabled || parts_.member.leader() != parts_.member.member_id()) return;
+  if (is_busy() || !cluster->downgrade().enabled || parts_.member.leader() != parts_.member.member_id()) return;
   const auto target = membership::parse_version(cluster->downgrade().target_version);
-  if (!target) return;
-  busy_ = true;
-  parts_.query([this, target = *target](const cluster::MemberVersions& versions) {
-    busy_ = false;
-    if (stopped() || !all_run(versions, target)) return;
-    parts_.log.audited(Audited::version, LogLevel::info, "the cluster has been downgraded",
-                       {{"cluster-version", target.to_string()}});
-    end();
-  });
+  if (target) spawn(end_if_all_run(*target));
 }
 
-void DowngradeMonitor::end() {
-  busy_ = true;
-  parts_.proposer.propose({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
-                          api::Command::downgrade_info_set, server::downgrade_request(false, ""),
-                          [this](std::unique_ptr<apply::Result> result) {
-                            busy_ = false;
-                            if (!result->status.ok())
-                              parts_.log.warn("failed to cancel downgrade", {{"error", message(result->status)}});
-                          });
+env::Async<> DowngradeMonitor::end_if_all_run(Version target) {
+  if (!all_run(co_await env::call<cluster::MemberVersions>(parts_.query), target)) co_return;
+  parts_.log.audited(Audited::version, LogLevel::info, "the cluster has been downgraded",
+                     {{"cluster-version", target.to_string()}});
+  const absl::Status status = co_await propose(
+      parts_.proposer, {.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
+      api::Command::downgrade_info_set, server::downgrade_request(false, ""));
+  if (!status.ok()) parts_.log.warn("failed to cancel downgrade", {{"error", message(status)}});
 }
 
 }  // namespace holdfast::jobs

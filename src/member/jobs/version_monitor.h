@@ -45,12 +45,10 @@ class VersionMonitor : public PeriodicJob {
 
  private:
   void run() override;
-  void decide(const cluster::MemberVersions& versions);
-  void propose(const membership::Version& version);
+  env::Async<> update();
 
   Parts parts_;
   const env::Duration request_timeout_;
-  bool busy_ = false;
 };
 
 // Returns the lowest server version; nullopt if one is missing or malformed.
@@ -77,10 +75,10 @@ class ReleaseMonitor final : public PeriodicJob {
 
  private:
   void run() override;
+  env::Async<> raise_to(api::Release present);
 
   const Parts parts_;
   api::Release logged_ = api::kOwnRelease;
-  bool busy_ = false;
 };
 
 // Ends a downgrade once all members run the target version. Checks this every `interval` while this member is the
@@ -99,11 +97,10 @@ class DowngradeMonitor : public PeriodicJob {
 
  private:
   void run() override;
-  void end();
+  env::Async<> end_if_all_run(membership::Version target);
 
   const Parts parts_;
   const env::Duration request_timeout_;
-  bool busy_ = false;
 };
 
 // Returns whether every member runs `target`. Ignores patch versions.

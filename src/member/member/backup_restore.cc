@@ -51,7 +51,7 @@ absl::Status BackupRestore::check_for_leftover_flags(const backup::Manifest& man
                       each.name, source_.choice));
   if (!source_.is_separate || !own_) return absl::OkStatus();
   const auto own = backup::open_repository(own_->bulk.store, own_->options.keys);
-  if (own.ok() ? own->manifest.timelines.empty() : absl::IsNotFound(own.status())) return absl::OkStatus();
+  if (own.ok() ? own->manifest.timelines.empty() : backup::is_vacant(own.status())) return absl::OkStatus();
   return failed_precondition(
       fmt::format("--restore-source needs an unused --backup-url, or none, but this one may have newer data ({}). To "
                   "restore that, remove --restore-source",

@@ -23,6 +23,8 @@ using State = Boot::State;
 constexpr env::Duration kPollInterval = std::chrono::milliseconds(100);
 constexpr env::Duration kVersionTimeout = std::chrono::seconds(3);
 
+absl::Status cancelled() { return absl::CancelledError("interrupted"); }
+
 bool is_valid_transition(State from, State to) {
   using enum State;
   switch (from) {
@@ -99,35 +101,49 @@ bool Boot::is_processing_data() const {
          (state_ == repairing && !repair_->is_waiting()) || state_ == verifying;
 }
 
-void Boot::fail(absl::Status status) {
-  CHECK(!status.ok());
-  if (const MutexLock lock(mutex_); needs_operator(config_, state_, status)) status = make_permanent(std::move(status));
-  if (enter(State::failed)) opened_(std::move(status));
+void Boot::open(UniqueFunction<void(absl::Status)> done) {
+  parts_.executor.post([this, done = std::move(done)]() mutable { workflow_.start(run(std::move(done))); });
 }
 
-void Boot::open(UniqueFunction<void(absl::Status)> done) {
-  opened_ = std::move(done);
-  parts_.executor.post([this] { wait_for_lock(0); });
+env::Async<> Boot::run(UniqueFunction<void(absl::Status)> done) {
+  absl::Status status = co_await open_and_verify();
+  if (const MutexLock lock(mutex_); !status.ok() && needs_operator(config_, state_, status))
+    status = make_permanent(std::move(status));
+  if (status.ok() || enter(State::failed)) done(std::move(status));
+}
+
+env::Async<absl::Status> Boot::open_and_verify() {
+  co_await wait_for_lock();
+  if (!enter(State::inspecting)) co_return cancelled();
+  absl::Status status = inspect();
+  if (absl::IsFailedPrecondition(status))
+    status = co_await wait_for_cluster(std::move(status));
+  else if (status.ok() && had_wal_ && has_etcd_database_)
+    status = co_await check_takeover();
+  else if (status.ok() && !had_wal_ && !config_.is_auto())
+    status = co_await find_cluster();
+  else if (status.ok() && !had_wal_)
+    status = co_await wait_for_cluster(datadir::prepare_data_directory(parts_.environment.files, config_).status());
+  CO_RETURN_IF_ERROR(status);
+  while (member_ == nullptr)
+    if (absl::Status unusable = co_await open_or_repair(); !unusable.ok())
+      CO_RETURN_IF_ERROR(co_await wait_for_cluster(std::move(unusable)));
+  co_return co_await verify();
 }
 
 // DIR-05. The other process is usually this member's previous one, which is still shutting down.
-void Boot::wait_for_lock(uint64_t polls) {
-  env::FileSystem& files = parts_.environment.files;
-  if (backend::is_in_use(files, config_.backend_path()) || backend::is_in_use(files, config_.interim_backend_path())) {
-    if (polls == 0) {
-      parts_.on_progress("waiting for another process to close the database");
-      parts_.environment.log.warn("db file is flocked by another process, or taking too long",
-                                  {{"path", config_.backend_path()}});
-    }
-    parts_.executor.post_after(kPollInterval, [this, polls] { wait_for_lock(polls + 1); });
-    return;
-  }
-  if (!enter(State::inspecting)) return;
-  if (absl::Status status = inspect(); !status.ok())
-    return absl::IsFailedPrecondition(status) ? wait_for_cluster(std::move(status)) : fail(std::move(status));
-  if (had_wal_) return has_etcd_database_ ? check_takeover() : open_member();
-  if (!config_.is_auto()) return find_cluster();
-  wait_for_cluster(datadir::prepare_data_directory(files, config_).status());
+env::Async<> Boot::wait_for_lock() {
+  const auto is_locked = [&files = parts_.environment.files, this] {
+    return backend::is_in_use(files, config_.backend_path()) ||
+           backend::is_in_use(files, config_.interim_backend_path());
+  };
+  if (!is_locked()) co_return;
+  parts_.on_progress("waiting for another process to close the database");
+  parts_.environment.log.warn("db file is flocked by another process, or taking too long",
+                              {{"path", config_.backend_path()}});
+  do {
+    co_await env::delay(parts_.executor, kPollInterval);
+  } while (is_locked());
 }
 
 absl::Status Boot::inspect() {
@@ -150,20 +166,16 @@ absl::Status Boot::read_database_format() {
   return absl::OkStatus();
 }
 
-void Boot::find_cluster() {
-  if (!enter(State::finding_cluster)) return;
+env::Async<absl::Status> Boot::find_cluster() {
+  if (!enter(State::finding_cluster)) co_return cancelled();
   parts_.on_progress("looking for the other members");
-  cluster_finder_ = std::make_unique<startup::ClusterFinder>(
-      startup::ClusterFinder::Parts{.executor = parts_.executor,
-                                    .remote = parts_.network.remote,
-                                    .names = parts_.names,
-                                    .discovery = parts_.discovery ? &parts_.discovery() : nullptr,
-                                    .log = parts_.environment.log},
-      config_);
-  cluster_finder_->find([this](const absl::StatusOr<cluster::ClusterOrigin>& origin) {
-    const absl::Status status = set_origin(origin);
-    status.ok() ? open_member() : fail(status);
-  });
+  startup::ClusterFinder finder({.executor = parts_.executor,
+                                 .remote = parts_.network.remote,
+                                 .names = parts_.names,
+                                 .discovery = parts_.discovery ? &parts_.discovery() : nullptr,
+                                 .log = parts_.environment.log},
+                                config_);
+  co_return set_origin(co_await finder.find());
 }
 
 absl::Status Boot::set_origin(const absl::StatusOr<cluster::ClusterOrigin>& origin) {
@@ -175,14 +187,13 @@ absl::Status Boot::set_origin(const absl::StatusOr<cluster::ClusterOrigin>& orig
 }
 
 // `unusable` is OK for an empty data directory. Startup fails with it unless a new member ID can help.
-void Boot::wait_for_cluster(absl::Status unusable) {
+env::Async<absl::Status> Boot::wait_for_cluster(absl::Status unusable) {
   const cluster::Environment& environment = parts_.environment;
   absl::StatusOr<datadir::ClusterIdentity> identity = datadir::ClusterIdentity();
   if (!unusable.ok()) {
-    if (!config_.is_auto() || !datadir::needs_new_id(unusable) || auto_finder_ != nullptr)
-      return fail(std::move(unusable));
+    if (!config_.is_auto() || !datadir::needs_new_id(unusable) || auto_finder_ != nullptr) co_return unusable;
     identity = datadir::read_cluster_identity(environment.for_wal(), config_);
-    if (!identity.ok()) return fail(identity.status());
+    CO_RETURN_IF_ERROR(identity.status());
   }
   auto_finder_ = std::make_unique<startup::AutoFinder>(
       startup::AutoFinder::Parts{
@@ -195,47 +206,42 @@ void Boot::wait_for_cluster(absl::Status unusable) {
           .log = environment.log,
           .on_wait = [this](const std::string& reason) { parts_.on_progress("waiting for a cluster: " + reason); }},
       config_, std::move(unusable), *std::move(identity));
-  if (!enter(State::waiting_for_cluster)) return;
-  auto_finder_->find([this](const absl::StatusOr<cluster::ClusterOrigin>& origin) {
-    if (absl::Status status = set_origin(origin); !status.ok()) return fail(std::move(status));
-    const bool starts_alone = origin->kind == cluster::ClusterOrigin::Kind::bootstrapped && origin->members.size() == 1;
-    starts_alone && !config_.restore_from_backup.empty() ? restore() : open_member();
-  });
+  if (!enter(State::waiting_for_cluster)) co_return cancelled();
+  const startup::ClusterFinder::Result origin = co_await auto_finder_->find();
+  CO_RETURN_IF_ERROR(set_origin(origin));
+  const bool starts_alone = origin->kind == cluster::ClusterOrigin::Kind::bootstrapped && origin->members.size() == 1;
+  if (!starts_alone || config_.restore_from_backup.empty()) co_return absl::OkStatus();
+  co_return co_await restore(origin->members.front());
 }
 
-void Boot::restore() {
-  if (!enter(State::restoring)) return;
-  CHECK(parts_.restore && origin_);
+env::Async<absl::Status> Boot::restore(membership::MemberRecord self) {
+  if (!enter(State::restoring)) co_return cancelled();
+  CHECK(parts_.restore);
   restore_ = std::make_unique<BackupRestore>(*parts_.restore, parts_.backup, config_, parts_.environment,
                                              engine_opener(backend::Sync::no));
-  const auto finish = [this, self = origin_->members.front()](absl::Status status) {
-    if (status.ok()) status = restore_->install(self);
-    restore_->remove_temporary_files();
-    if (status.ok()) return open_member();
-    fail(make_status(status.code(), fmt::format("--restore-from-backup: {}", message(status))));
-  };
-  absl::Status prepared = restore_->prepare([this](const std::string& step) {
+  absl::Status status = restore_->prepare([this](const std::string& step) {
     parts_.on_progress("restoring the backup: " + step);
-    return is_cancelled() ? absl::CancelledError("interrupted") : absl::OkStatus();
+    return is_cancelled() ? cancelled() : absl::OkStatus();
   });
-  if (!prepared.ok()) return finish(std::move(prepared));
-  auto_finder_->confirm_empty(finish);  // the others may have formed a cluster meanwhile
+  if (status.ok()) status = co_await auto_finder_->confirm_empty();  // the others may have formed a cluster meanwhile
+  if (status.ok()) status = restore_->install(self);
+  restore_->remove_temporary_files();
+  co_return status.ok() ? status
+                        : make_status(status.code(), fmt::format("--restore-from-backup: {}", message(status)));
 }
 
-void Boot::check_takeover() {
-  if (!enter(State::checking_takeover)) return;
+env::Async<absl::Status> Boot::check_takeover() {
+  if (!enter(State::checking_takeover)) co_return cancelled();
   coverage_probe<"member.etcd_data_taken_over">();
   const auto peers = datadir::read_stored_peers(parts_.environment.for_wal(), config_, config_.backend_path());
-  if (absl::IsUnknown(peers.status())) return fail(peers.status());
+  if (absl::IsUnknown(peers.status())) co_return peers.status();
   // The takeover itself reports a corrupt database.
   if (!peers.ok() || !membership::is_too_old_for_a_peer(peers->cluster_version.value_or(membership::Version())))
-    return open_member();
+    co_return absl::OkStatus();
   const cluster::VersionSurvey survey{parts_.executor, parts_.network.remote, parts_.environment.log, kVersionTimeout,
                                       LogLevel::debug};
-  survey.query(peers->members, [this](const cluster::MemberVersions& versions) {
-    absl::Status status = cluster::check_none_too_old(versions);
-    status.ok() ? open_member() : fail(std::move(status));
-  });
+  co_return cluster::check_none_too_old(
+      co_await env::call<cluster::MemberVersions>(&cluster::VersionSurvey::query, survey, peers->members));
 }
 
 cluster::OpenEngine Boot::engine_opener(backend::Sync sync) {
@@ -248,38 +254,35 @@ cluster::OpenEngine Boot::engine_opener(backend::Sync sync) {
   };
 }
 
-void Boot::open_member() {
-  if (!enter(State::opening)) return;
+// Returns OK if the member is open, or if a repair has made another attempt worthwhile. After an error for which
+// needs_new_id() is true, automatic membership sets the data aside.
+env::Async<absl::Status> Boot::open_or_repair() {
+  if (!enter(State::opening)) co_return cancelled();
   parts_.on_progress("reading the WAL and loading the key index");
-  if (absl::Status status = datadir::check_same_cluster(parts_.environment.for_wal(), config_); !status.ok())
-    return wait_for_cluster(std::move(status));
+  CO_RETURN_IF_ERROR(datadir::check_same_cluster(parts_.environment.for_wal(), config_));
   const absl::StatusOr<bool> is_alone =
       datadir::has_marker(parts_.environment.files, config_, datadir::Marker::restored_alone);
-  if (!is_alone.ok()) return fail(is_alone.status());
+  CO_RETURN_IF_ERROR(is_alone.status());
   is_restored_alone_ = *is_alone;
-  parts_.member_executors.apply.post([this] {
-    cluster::MemberConfig config = config_;
-    config.keeps_torn_tail = repair_ == nullptr && !has_etcd_database_ && !origin_;
+  env::Pending<absl::Status> opening;
+  parts_.member_executors.apply.post([this, done = opening.callback_via(parts_.executor)] {
     const auto& [clock, random, secrets, files, process, metrics, log] = parts_.environment;
-    auto opened = Member::open(config, {clock, random, secrets, member_files_, process, metrics, log},
+    auto opened = Member::open(config_, {clock, random, secrets, member_files_, process, metrics, log},
                                parts_.member_executors, engine_opener(database_sync()), parts_.network, origin_);
     const absl::Status status = opened.status();
     if (status.ok()) member_ = *std::move(opened);
-    parts_.executor.post([this, status] { status.ok() ? verify() : on_open_failed(status); });
+    done(status);
   });
-}
-
-void Boot::on_open_failed(absl::Status status) {
-  if (has_etcd_database_)  // the takeover may have converted it before the error
-    if (absl::Status read = read_database_format(); !read.ok()) return fail(std::move(read));
-  const bool is_repairable = startup::is_repairable(status) && !origin_ && !has_etcd_database_;
-  if (!is_repairable) return wait_for_cluster(std::move(status));
+  const absl::Status status = co_await opening;
+  if (status.ok()) co_return status;
+  if (has_etcd_database_) CO_RETURN_IF_ERROR(read_database_format());  // the takeover may have converted it
+  if (!startup::is_repairable(status) || origin_ || has_etcd_database_) co_return status;
   if (repair_ != nullptr && !repair_->can_try(status))
     parts_.environment.process.restart(fmt::format("the data is corrupt again after its repair: {}", message(status)));
-  repair(std::move(status));
+  co_return co_await repair(status);
 }
 
-void Boot::repair(absl::Status corruption) {
+env::Async<absl::Status> Boot::repair(absl::Status corruption) {
   backend::LmdbOptions database = parts_.database;
   database.path = config_.backend_path();
   database.sync = database_sync();
@@ -292,16 +295,14 @@ void Boot::repair(absl::Status corruption) {
                                                                          .database = std::move(database),
                                                                          .on_progress = parts_.on_progress},
                                               config_);
-  if (!enter(State::repairing)) return;
-  repair_->run(std::move(corruption), [this](absl::Status status) {
-    if (wal::fault_of(status) != wal::Fault::none && startup::is_repairable(status))
-      parts_.environment.process.restart(
-          fmt::format("the data is corrupt again during its repair: {}", message(status)));
-    status.ok() ? open_member() : wait_for_cluster(std::move(status));
-  });
+  if (!enter(State::repairing)) co_return cancelled();
+  const absl::Status status = co_await repair_->run(std::move(corruption));
+  if (wal::fault_of(status) != wal::Fault::none && startup::is_repairable(status))
+    parts_.environment.process.restart(fmt::format("the data is corrupt again during its repair: {}", message(status)));
+  co_return status;
 }
 
-void Boot::verify() {
+env::Async<absl::Status> Boot::verify() {
   member_files_.enable();
   // The forced removals aren't applied yet.
   if (config_.force_new_cluster && member_->info().cluster()->members().size() > 1)
@@ -321,7 +322,7 @@ void Boot::verify() {
                                                                            .bulk = backup->bulk,
                                                                            .request_scrub = request_scrub},
                                                    backup->options);
-  if (!enter(State::verifying)) return;
+  if (!enter(State::verifying)) co_return cancelled();
   // This release doesn't depend on these files, so a disk that is too full for them stops nothing.
   env::FileSystem& files = member_files_;
   for (const absl::Status& status :
@@ -329,22 +330,22 @@ void Boot::verify() {
         stores_settings_ ? startup::store_start_settings(files, config_) : absl::OkStatus(),
         datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())}) {
     if (status.ok()) continue;
-    if (!absl::IsResourceExhausted(status)) return fail(status);
+    if (!absl::IsResourceExhausted(status)) co_return status;
     parts_.environment.log.warn(
         "no space for a marker file; restart this member once there is space, and don't "
         "downgrade it before",
         {{"error", message(status)}});
   }
   parts_.on_progress("comparing the data with the other members");
-  member_->check_for_corruption([this](absl::Status status) {
-    parts_.executor.post([this, status = std::move(status)] { status.ok() ? opened_(status) : fail(status); });
-  });
+  env::Pending<absl::Status> compared;
+  member_->check_for_corruption(compared.callback_via(parts_.executor));
+  co_return co_await compared;
 }
 
 void Boot::start(Member::Events events) {
   if (!enter(State::waiting_for_leader)) return;
   report_wait_for_leader();
-  ready_ = std::exchange(events.ready, [this] { parts_.executor.post([this] { on_member_ready(); }); });
+  ready_ = std::exchange(events.ready, [this] { parts_.executor.post([this] { workflow_.start(serve()); }); });
   member_->start(std::move(events), is_restored_alone_ ? Member::LeaseExpiry::suspended : Member::LeaseExpiry::running);
   if (uploader_ && !is_restored_alone_) uploader_->start();
 }
@@ -359,26 +360,21 @@ void Boot::report_wait_for_leader() {
       [this] { parts_.executor.post_after(std::chrono::seconds(1), [this] { report_wait_for_leader(); }); });
 }
 
-void Boot::on_member_ready() {
-  if (!enter(is_restored_alone_ ? State::waiting_for_second_voter : State::serving)) return;
-  is_restored_alone_ ? wait_for_second_voter(0) : ready_();
-}
-
-// Until then, no lease expires and no new backup timeline begins.
-void Boot::wait_for_second_voter(uint64_t polls) {
+// After a restore, no lease expires and no new backup timeline begins until a second voter has the data.
+env::Async<> Boot::serve() {
   constexpr char kStep[] = "waiting for a second member to get the restored data";
-  if (is_cancelled()) return;
-  Logger& log = parts_.environment.log;
-  if (needs_second_voter(config_, member_->status())) {
+  if (!enter(is_restored_alone_ ? State::waiting_for_second_voter : State::serving)) co_return;
+  if (!is_restored_alone_) co_return ready_();
+  for (uint64_t polls = 0; needs_second_voter(config_, member_->status()); ++polls) {
     coverage_probe<"member.waits_for_second_voter">();
-    if (polls % (std::chrono::minutes(1) / kPollInterval) == 0) log.warn(kStep);
+    if (polls % (std::chrono::minutes(1) / kPollInterval) == 0) parts_.environment.log.warn(kStep);
     parts_.on_progress(kStep);
-    parts_.executor.post_after(kPollInterval, [this, polls] { wait_for_second_voter(polls + 1); });
-    return;
+    co_await env::delay(parts_.executor, kPollInterval);
+    if (is_cancelled()) co_return;
   }
   const absl::Status removed = datadir::set_marker(member_files_, config_, datadir::Marker::restored_alone, false);
   if (!removed.ok()) parts_.environment.process.die(message(removed));
-  if (!enter(State::serving)) return;
+  if (!enter(State::serving)) co_return;
   member_->resume_lease_expiry();
   if (uploader_) uploader_->start();
   ready_();

@@ -16,6 +16,7 @@
 #include "backup/uploader.h"
 #include "base/mutex.h"
 #include "datadir/attached_files.h"
+#include "env/async.h"
 #include "member/backup_restore.h"
 #include "member/member.h"
 #include "startup/auto_finder.h"
@@ -87,30 +88,28 @@ class Boot {
  private:
   [[nodiscard]] bool enter(State next);  // false after cancel()
   bool is_cancelled() const;
-  void fail(absl::Status status);
 
-  void wait_for_lock(uint64_t polls);
+  env::Async<> run(UniqueFunction<void(absl::Status)> done);
+  env::Async<absl::Status> open_and_verify();
+  env::Async<> wait_for_lock();
   absl::Status inspect();
   absl::Status read_database_format();
-  void find_cluster();
+  env::Async<absl::Status> find_cluster();
   absl::Status set_origin(const absl::StatusOr<cluster::ClusterOrigin>& origin);
-  void wait_for_cluster(absl::Status unusable);
-  void restore();
-  void check_takeover();
-  void open_member();
-  void on_open_failed(absl::Status status);
-  void repair(absl::Status corruption);
-  void verify();
+  env::Async<absl::Status> wait_for_cluster(absl::Status unusable);
+  env::Async<absl::Status> restore(membership::MemberRecord self);
+  env::Async<absl::Status> check_takeover();
+  env::Async<absl::Status> open_or_repair();
+  env::Async<absl::Status> repair(absl::Status corruption);
+  env::Async<absl::Status> verify();
   void report_wait_for_leader();
-  void on_member_ready();
-  void wait_for_second_voter(uint64_t polls);
+  env::Async<> serve();
   backend::Sync database_sync() const { return config_.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes; }
   cluster::OpenEngine engine_opener(backend::Sync sync);
 
   const Parts parts_;
   const cluster::MemberConfig& config_;
   datadir::AttachedFiles member_files_;
-  UniqueFunction<void(absl::Status)> opened_;
   Task ready_;
   bool had_wal_ = false;
   bool stores_settings_ = false;  // see startup::check_for_copy()
@@ -119,12 +118,12 @@ class Boot {
   std::optional<cluster::ClusterOrigin> origin_;
 
   // Each exists from its state on, so a run replaces its data at most once.
-  std::unique_ptr<startup::ClusterFinder> cluster_finder_;
   std::unique_ptr<startup::AutoFinder> auto_finder_;
   std::unique_ptr<startup::DataRepair> repair_;
   std::unique_ptr<BackupRestore> restore_;
   std::unique_ptr<Member> member_;
   std::unique_ptr<backup::Uploader> uploader_;
+  env::Workflow workflow_;
 
   mutable Mutex mutex_;
   State state_ ABSL_GUARDED_BY(mutex_) = State::waiting_for_lock;

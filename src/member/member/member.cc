@@ -3,6 +3,7 @@
 #include <utility>
 #include <vector>
 
+#include "api/quota.h"
 #include "apply/entry_faults.h"
 #include "base/errors.h"
 #include "consensus/backup_source.h"
@@ -148,20 +149,21 @@ consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.pr
 // Only before start(), because it reads the Raft log.
 consensus::BackupSource Member::backup_source() {
   Parts& p = *parts_;
-  return {p.dependencies.executors.apply,
-          p.dependencies.executors.timers,
-          *p.consensus.apply,
-          *p.state.machine,
-          p.consensus.log_writer(),
-          p.shared.backend_snapshots,
-          p.shared.view,
-          p.services->proposer,
-          p.services->proposer,
-          p.jobs->backup_index,
-          p.dependencies.config.wal_path(),
-          p.dependencies.config.snap_dir(),
-          p.dependencies.config.quota_like_etcd ? p.state.machine->quota().limit_bytes() : -1,
-          p.jobs->backup_status};
+  return {
+      p.dependencies.executors.apply,
+      p.dependencies.executors.timers,
+      *p.consensus.apply,
+      *p.state.machine,
+      p.consensus.log_writer(),
+      p.shared.backend_snapshots,
+      p.shared.view,
+      p.services->proposer,
+      p.services->proposer,
+      p.jobs->backup_index,
+      p.dependencies.config.wal_path(),
+      p.dependencies.config.snap_dir(),
+      p.dependencies.config.quota_like_etcd ? api::Quota(p.dependencies.config.quota_backend_bytes).limit_bytes() : -1,
+      p.jobs->backup_status};
 }
 
 void Member::publish_health(cluster::MemberHealth health) { parts_->jobs->publish_health(std::move(health)); }

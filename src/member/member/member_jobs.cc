@@ -11,6 +11,7 @@
 #include "jobs/auth_bootstrap.h"
 #include "jobs/auto_compactor.h"
 #include "jobs/database_repair.h"
+#include "jobs/divergence_check.h"
 #include "jobs/duplicate_check.h"
 #include "jobs/emergency_compactor.h"
 #include "jobs/history_check.h"
@@ -22,6 +23,7 @@
 #include "jobs/stall_monitor.h"
 #include "jobs/version_monitor.h"
 #include "membership/cluster.h"
+#include "recovery/new_cluster.h"
 #include "server/leader_transfer.h"
 #include "startup/data_repair.h"
 
@@ -130,6 +132,11 @@ class SnapshotCheck : public jobs::BackgroundJob, public consensus::ApplyListene
   const consensus::SnapshotInstaller& installer_;
 };
 
+Revision first_revision(const apply::StateMachine& machine, const env::Clock& clock) {
+  if (!machine.is_restored()) return Revision(0);
+  return recovery::revision_after_restore(machine.store()->current_revision(), clock.unix_nanoseconds());
+}
+
 }  // namespace
 
 template <class C>
@@ -154,21 +161,15 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
           .executor = dependencies.executors.timers,
           .member = shared.view,
           .remote = network.remote,
-          .connected_since = [this](MemberId id) { return dependencies_.peers.active_since(id); }}))),
+          .connected_since = [this](MemberId id) { return dependencies_.peers.active_since(id); },
+          .publish = std::bind_front(&consensus::MemberView::set_peer_limits, &shared.view)}))),
       time_keeper_(
           add(std::make_unique<jobs::TimeKeeper>(jobs::TimeKeeper::Parts{.executor = dependencies.executors.timers,
                                                                          .member = shared.view,
                                                                          .reader = services.proposer,
                                                                          .peers = peer_cache_}))),
-      corruption_(add(std::make_unique<jobs::CorruptionMonitor>(
-          jobs::CorruptionMonitor::Parts{.executor = dependencies.executors.timers,
-                                         .member = shared.view,
-                                         .operations = shared.operations,
-                                         .proposer = services.proposer,
-                                         .reader = services.proposer,
-                                         .remote = network.remote,
-                                         .log = dependencies.environment.log},
-          dependencies.config.corruption_checks, dependencies.config.request_timeout()))),
+      corruption_(add(std::make_unique<jobs::CorruptionMonitor>(monitor_parts(), dependencies.config.corruption_checks,
+                                                                dependencies.config.request_timeout()))),
       prefix_quotas_(add(std::make_unique<jobs::PrefixQuotas>(
           jobs::PrefixQuotas::Parts{.executor = dependencies.executors.rules != nullptr ? *dependencies.executors.rules
                                                                                         : dependencies.executors.bulk,
@@ -177,6 +178,8 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                     .peers = peer_cache_,
                                     .leases = state.machine->leases(),
                                     .raft = *consensus.raft,
+                                    .proposer = services.proposer,
+                                    .reader = services.proposer,
                                     .waits = shared.waits,
                                     .auth_precheck = services.auth_precheck,
                                     .log = dependencies.environment.log}))),
@@ -196,6 +199,14 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                                                            .remote = *remote_,
                                                                            .reports = duplicates,
                                                                            .impose_fence = fence_request()}));
+  // Whoever configures etcd's periodic checks expects their alarm instead.
+  if (const cluster::CorruptionChecks& checks = dependencies.config.corruption_checks;
+      remote_ != nullptr && checks.interval <= env::Duration::zero() && !checks.compactions)
+    add(std::make_unique<jobs::DivergenceCheck>(
+        jobs::DivergenceCheck::Parts{.cluster = monitor_parts(),
+                                     .peers = peer_cache_,
+                                     .timeout = dependencies.config.request_timeout(),
+                                     .replace_database = std::bind_front(&MemberJobs::replace_database, this)}));
   if (!dependencies.config.is_auto() || remote_ == nullptr) return;
   auto_membership_ = &add(
       std::make_unique<jobs::AutoMembership>(jobs::AutoMembership::Parts{.executor = dependencies.executors.timers,
@@ -212,6 +223,20 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                                                          .transfer = services.transfer,
                                                                          .request_leadership = leadership_request(),
                                                                          .impose_fence = fence_request()}));
+}
+
+jobs::CorruptionMonitor::Parts MemberJobs::monitor_parts() const {
+  return {.executor = dependencies_.executors.timers,
+          .member = shared_.view,
+          .operations = shared_.operations,
+          .proposer = services_.proposer,
+          .reader = services_.proposer,
+          .remote = remote_,
+          .log = dependencies_.environment.log};
+}
+
+void MemberJobs::replace_database(const absl::Status& reason) const {
+  shared_.view.backend()->stop_for_repair(reason, backend::Engine::NextOpen::replaces);
 }
 
 // A follower forwards the request to its leader, even to an etcd member (RAL-10).
@@ -252,6 +277,7 @@ cluster::MemberStatus MemberJobs::status() const {
       .has_full_disk = view.has_low_disk(),
       .has_corruption = !view.backend()->corruption().empty(),
       .is_stopping = is_stopping_,
+      .compares_hashes = true,
       .is_detached = directory_.is_detached()};
   const auto cluster = view.cluster();
   status.term = view.term();  // after the members: with term 1, they must be the initial members
@@ -260,8 +286,10 @@ cluster::MemberStatus MemberJobs::status() const {
     if (id != status.id && dependencies_.peers.active_since(id) != env::Instant{}) status.connected.insert(id);
   }
   if (view.fence() == consensus::Fence::duplicate) status.duplicates.insert(status.id);
+  status.max_learners = static_cast<uint64_t>(dependencies_.config.max_learners);
   status.compacts_at_bytes = jobs::compacts_at_bytes(dependencies_.config);
-  status.fragmented_percent = prefix_quotas_.own_index_room().fragmented_percent;
+  status.fragmented_percent = prefix_quotas_.own_fragmented_percent();
+  status.limits = limits::ApplyLimits::of(dependencies_.config.limits);
   status.removed = cluster->removed();
   if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
   status.is_downgrading = cluster->downgrade().enabled;
@@ -269,7 +297,7 @@ cluster::MemberStatus MemberJobs::status() const {
                         status.has_corruption || status.is_detached;
   status.leader_priority = is_unfit ? 0 : dependencies_.config.leader_priority;
   if (auto_membership_ != nullptr) auto_membership_->describe(status);
-  if (backup_status) status.backup = backup_status();
+  if (backup_status) backup_status(status);
   const MutexLock lock(mutex_);
   status.load = load_;
   status.health = health_;
@@ -305,7 +333,7 @@ void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 
 void MemberJobs::check_import(Task passed) {
   corruption_.check_import([this, passed = std::move(passed)](const absl::Status& status) mutable {
-    if (!status.ok()) shared_.view.backend()->stop_for_repair(status, backend::Engine::NextOpen::replaces);
+    if (!status.ok()) replace_database(status);
     passed();
   });
 }
@@ -348,7 +376,8 @@ void MemberJobs::listen(Member::Events events) {
   consensus_.apply->add_listener(add(std::make_unique<jobs::Publisher>(
       jobs::Publisher::Parts{
           .executor = executors.timers, .proposer = services_.proposer, .member = shared_.view, .log = environment.log},
-      jobs::Publisher::Attributes{log.member, log.cluster, config.name, config.advertise_client_urls},
+      jobs::Publisher::Attributes{log.member, log.cluster, config.name, config.advertise_client_urls,
+                                  first_revision(*state_.machine, environment.clock)},
       config.request_timeout(), std::move(events.ready))));
   add(std::make_unique<jobs::DowngradeMonitor>(
       jobs::DowngradeMonitor::Parts{.executor = executors.timers,
@@ -419,7 +448,8 @@ void MemberJobs::add_disk_monitors() {
   };
   if (config.space_check_interval > env::Duration::zero())
     add(std::make_unique<jobs::SpaceMonitor>(
-        jobs::SpaceMonitor::Parts{.executor = executors.timers,
+        jobs::SpaceMonitor::Parts{.config = config,
+                                  .executor = executors.timers,
                                   .proposer = services_.proposer,
                                   .member = view,
                                   .step_down = step_down_on(executors.timers),
@@ -428,11 +458,7 @@ void MemberJobs::add_disk_monitors() {
                                   .get_statuses = get_statuses,
                                   .publish = [&view](bool low, bool stops_puts) { view.set_low_disk(low, stops_puts); },
                                   .metrics = environment.metrics,
-                                  .log = environment.log},
-        jobs::SpaceMonitor::Options{config.space_check_interval,
-                                    config.quota_backend_bytes,
-                                    config.quota_like_etcd,
-                                    {config.snap_dir(), config.wal_path()}}));
+                                  .log = environment.log}));
   if (config.space_check_interval > env::Duration::zero() && !config.quota_like_etcd)
     add(std::make_unique<jobs::EmergencyCompactor>(jobs::EmergencyCompactor::Parts{.executor = executors.timers,
                                                                                    .proposer = services_.proposer,

@@ -56,13 +56,15 @@ class MemberJobs {
 
   const cluster::Incarnation incarnation;
   cluster::DuplicateReports duplicates;
-  std::atomic<Index> backup_index;             // the oldest log index that the backup still needs from the WAL; 0: none
-  std::function<std::string()> backup_status;  // for status(); set it before start()
-  std::atomic<jobs::Scrubber*> scrubber = nullptr;  // after listen(), with MemberConfig::maintains_database
+  std::atomic<Index> backup_index;  // the oldest log index that the backup still needs from the WAL; 0: none
+  std::function<void(cluster::MemberStatus&)> backup_status;  // for status(); set it before start()
+  std::atomic<jobs::Scrubber*> scrubber = nullptr;            // after listen(), with MemberConfig::maintains_database
 
  private:
   std::vector<consensus::RetentionRequest> log_needs() const;
   jobs::QueryMemberVersions query_versions(env::Duration timeout);
+  jobs::CorruptionMonitor::Parts monitor_parts() const;
+  void replace_database(const absl::Status& reason) const;
   std::function<void()> leadership_request() const;
   std::function<void(consensus::Fence)> fence_request() const;
   server::StepDown step_down_on(env::Executor& executor) const;

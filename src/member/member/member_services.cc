@@ -1,6 +1,6 @@
 #include "member/member_services.h"
 
-#include "jobs/corruption_monitor.h"
+#include "jobs/space_monitor.h"
 
 namespace holdfast::member {
 
@@ -119,9 +119,9 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
          server::V3Server::Options{dependencies.config.max_txn_ops, dependencies.config.max_request_bytes,
                                    dependencies.config.quota_backend_bytes, dependencies.config.warning_apply_duration,
                                    dependencies.config.thresholds, dependencies.config.limits}) {
-  consensus.apply->on_no_space([this, &dependencies](Task respond) {
-    jobs::raise_alarm(proposer, dependencies.executors.apply, dependencies.log.member, etcdserverpb::NOSPACE,
-                      [respond = std::move(respond)](const absl::Status&) mutable { respond(); });
+  consensus.apply->on_no_space([this, &dependencies, &shared](Task then) {
+    jobs::raise_space_alarm(shared.view, proposer, dependencies.executors.apply, dependencies.environment.log,
+                            std::move(then));
   });
 }
 

@@ -203,28 +203,42 @@ void AutoFinder::on_call_from(const std::vector<std::string>& urls) {
       callers_[url] = parts_.executor.now();
 }
 
-void AutoFinder::find(ClusterFinder::Done done) {
-  parts_.executor.post([this, done = std::move(done)]() mutable {
-    done_ = std::move(done);
-    began_ = leader_seen_ = parts_.executor.now();
-    if (absl::Status status = prepare({}); !status.ok()) return done_(std::move(status));
-    query();
-  });
+env::Async<ClusterFinder::Result> AutoFinder::find() {
+  began_ = leader_seen_ = parts_.executor.now();
+  CO_RETURN_IF_ERROR(prepare({}));
+  while (true) {
+    absl::StatusOr<membership::InitialCluster> asked = begin_round();
+    BootstrapDecision decision = waiting(std::string(message(asked.status())));
+    if (!asked.ok())
+      candidate_.reset();
+    else if (asked->empty() && absl::IsDataLoss(unusable_) && !config_.read_members_file)
+      co_return unusable_;
+    else
+      decision = conclude(co_await query(*std::move(asked), std::max(kTimeoutMin, config_.election_timeout())));
+    if (decision.origin) co_return finish(*std::move(decision.origin));
+    if (decision.needs_new_id) {
+      coverage_probe<"startup.next_id_refused">();
+      CO_RETURN_IF_ERROR(prepare(status().id));
+      decision.waits_for = "this member has chosen another ID";
+    }
+    report_wait(std::move(decision.waits_for));
+    co_await env::delay(parts_.executor, env::jittered(kRoundPause, parts_.executor.now()));
+  }
 }
 
-void AutoFinder::confirm_empty(UniqueFunction<void(absl::Status)> done) {
-  parts_.executor.post([this, done = std::move(done)]() mutable {
-    membership::InitialCluster asked = status().wanted;
-    asked.erase(config_.name);
-    query_by_name(
-        {parts_.executor, &parts_.remote, config_.request_timeout()}, std::move(asked),
-        [this, done = std::move(done)](const NamedStatuses& others) mutable {
-          for (const auto& [name, other] : others)
-            if (const std::string objection = rejection_reason(status(), name, other); !objection.empty())
-              return done(failed_precondition("the other members have changed during the restore: " + objection));
-          done(absl::OkStatus());
-        });
-  });
+env::Pending<NamedStatuses> AutoFinder::query(membership::InitialCluster machines, env::Duration timeout) {
+  return env::call<NamedStatuses>(query_by_name, cluster::StatusSurvey{parts_.executor, &parts_.remote, timeout},
+                                  std::move(machines));
+}
+
+env::Async<absl::Status> AutoFinder::confirm_empty() {
+  membership::InitialCluster asked = status().wanted;
+  asked.erase(config_.name);
+  const NamedStatuses others = co_await query(std::move(asked), config_.request_timeout());
+  for (const auto& [name, other] : others)
+    if (const std::string objection = rejection_reason(status(), name, other); !objection.empty())
+      co_return failed_precondition("the other members have changed during the restore: " + objection);
+  co_return absl::OkStatus();
 }
 
 absl::Status AutoFinder::prepare(MemberId refused) {
@@ -257,7 +271,8 @@ absl::Status AutoFinder::check_own_entry(const membership::InitialCluster& list)
   return absl::OkStatus();
 }
 
-void AutoFinder::query() {
+// Updates the status, and returns the machines to query, or why this member can't take part.
+absl::StatusOr<membership::InitialCluster> AutoFinder::begin_round() {
   wanted_.reload();
   membership::InitialCluster asked = wanted_.list();
   const absl::Status entry = check_own_entry(asked);
@@ -274,17 +289,12 @@ void AutoFinder::query() {
     for (const auto& [url, time] : callers_)
       if (!cluster::lists_any(asked, {url})) asked[url] = {url};
   }
-  if (!entry.ok()) {
-    candidate_.reset();
-    return wait(std::string(message(entry)));
-  }
+  RETURN_IF_ERROR(entry);
   asked.erase(config_.name);
-  if (asked.empty() && absl::IsDataLoss(unusable_) && !config_.read_members_file) return done_(unusable_);
-  query_by_name({parts_.executor, &parts_.remote, std::max(kTimeoutMin, config_.election_timeout())}, std::move(asked),
-                [this](const NamedStatuses& others) { conclude(others); });
+  return asked;
 }
 
-void AutoFinder::conclude(const NamedStatuses& others) {
+BootstrapDecision AutoFinder::conclude(const NamedStatuses& others) {
   const env::Instant now = parts_.executor.now();
   for (const auto& [name, other] : others)
     if (other.ok() && other->leader) leader_seen_ = now;
@@ -292,27 +302,21 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && datadir::check_markers(parts_.files, config_).ok())
     parts_.process.restart(fmt::format("{}, unless its data can be used by now; restarting", datadir::kNeedsNewId));
   const absl::StatusOr<bool> has_new_wal = had_wal_ ? false : wal::exists(parts_.files, config_.wal_path());
-  if (!has_new_wal.ok()) return wait(std::string(message(has_new_wal.status())));
+  if (!has_new_wal.ok()) return waiting(std::string(message(has_new_wal.status())));
   if (*has_new_wal)
     parts_.process.restart(fmt::format("{} has appeared, as after a late mount; restarting", config_.wal_path()));
   const cluster::MemberStatus self = status();
   BootstrapDecision prospect = decide_bootstrap(self, owner_, others);
   may_be_foreign_ = !unusable_.ok() && !prospect.is_own_cluster;
   const std::optional<cluster::ClusterOrigin> before = std::exchange(candidate_, prospect.origin);
-  if (prospect.needs_new_id) {
-    coverage_probe<"startup.next_id_refused">();
-    if (absl::Status status = prepare(self.id); !status.ok()) return done_(std::move(status));
-    return wait("this member has chosen another ID");
+  if (!prospect.origin || !prospect.is_first) return prospect;
+  if (!may_bootstrap(*prospect.origin, before))
+    return waiting("all members are empty, and will bootstrap a cluster unless an existing cluster contacts them");
+  if (!self.restores.empty()) {
+    std::erase_if(prospect.origin->members, [&](const MemberRecord& member) { return member.id != self.id; });
+    prospect.origin->cluster = membership::bootstrap_cluster_id(prospect.origin->members);
   }
-  if (!prospect.origin) return wait(std::move(prospect.waits_for));
-  if (prospect.is_first && !may_bootstrap(*prospect.origin, before))
-    return wait("all members are empty, and will bootstrap a cluster unless an existing cluster contacts them");
-  cluster::ClusterOrigin origin = *std::move(prospect.origin);
-  if (prospect.is_first && !self.restores.empty()) {
-    std::erase_if(origin.members, [&](const MemberRecord& member) { return member.id != self.id; });
-    origin.cluster = membership::bootstrap_cluster_id(origin.members);
-  }
-  finish(std::move(origin));
+  return prospect;
 }
 
 // Two equal rounds show that there was a moment at which all were empty. The responses of one round may be of any age.
@@ -327,7 +331,7 @@ bool AutoFinder::may_bootstrap(const cluster::ClusterOrigin& origin,
          parts_.executor.now() - began_ >= (has_name ? kListeningByName : kListening);
 }
 
-void AutoFinder::wait(std::string reason) {
+void AutoFinder::report_wait(std::string reason) {
   reason.resize(std::min(reason.size(), kReasonBytesMax));
   if (!lost_data_.empty()) reason = fmt::format("{}; {}", reason, lost_data_);
   bool is_new = false;
@@ -344,10 +348,9 @@ void AutoFinder::wait(std::string reason) {
       parts_.log.write(level, "waiting for a cluster", {{"reason", reason}}, __FILE__, __LINE__);
     next_warning_ = now + kReminderInterval;
   }
-  parts_.executor.post_after(env::jittered(kRoundPause, now), [this] { query(); });
 }
 
-void AutoFinder::finish(cluster::ClusterOrigin origin) {
+ClusterFinder::Result AutoFinder::finish(cluster::ClusterOrigin origin) {
   {
     const MutexLock lock(mutex_);
     status_.state = State::starting;
@@ -357,9 +360,9 @@ void AutoFinder::finish(cluster::ClusterOrigin origin) {
     coverage_probe<"startup.data_set_aside">();
     const absl::StatusOr<std::string> directory = datadir::set_data_aside(parts_.files, config_, origin.self);
     if (!directory.ok())
-      return done_(make_status(directory.status().code(),
-                               fmt::format("the unusable data in {} can't be set aside; move it away: {}",
-                                           config_.member_dir(), message(directory.status()))));
+      return make_status(directory.status().code(),
+                         fmt::format("the unusable data in {} can't be set aside; move it away: {}",
+                                     config_.member_dir(), message(directory.status())));
     parts_.log.audited(
         Audited::deletion, LogLevel::warn,
         "set the unusable data aside; it can be deleted when this member is healthy, unless clients wrote to it after "
@@ -370,7 +373,7 @@ void AutoFinder::finish(cluster::ClusterOrigin origin) {
       Audited::membership, LogLevel::info,
       origin.kind == cluster::ClusterOrigin::Kind::bootstrapped ? "bootstrapping a cluster" : "joining the cluster",
       {{"local-member-id", origin.self}, {"cluster-id", origin.cluster}});
-  done_(std::move(origin));
+  return origin;
 }
 
 }  // namespace holdfast::startup

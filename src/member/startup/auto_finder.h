@@ -61,13 +61,12 @@ class AutoFinder {
   // another directory) only when the member joins a cluster that matches `owner`.
   AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, datadir::ClusterIdentity owner);
 
-  // Must be called once, on any thread. `done` runs on the executor, after unusable data has been quarantined; the
-  // finder must live until then. It gets an error if the disk fails, or if there is no other member that could ever
-  // help.
-  void find(ClusterFinder::Done done);
-  // Any thread, after find(). Fails unless all other members are still empty, which the bootstrapping member must
-  // confirm after a long restore.
-  void confirm_empty(UniqueFunction<void(absl::Status)> done);
+  // Must be called once, on the executor. Returns after unusable data has been quarantined. Fails if the disk does, or
+  // if there is no other member that could ever help.
+  env::Async<ClusterFinder::Result> find();
+  // After find(). Fails unless all other members are still empty, which the bootstrapping member must confirm after a
+  // long restore.
+  env::Async<absl::Status> confirm_empty();
 
   // Returns the status that this member reports to its peers while it waits. Any thread.
   cluster::MemberStatus status() const;
@@ -78,11 +77,12 @@ class AutoFinder {
  private:
   absl::Status prepare(MemberId refused);
   absl::Status check_own_entry(const membership::InitialCluster& list);
-  void query();
-  void conclude(const NamedStatuses& others);
+  absl::StatusOr<membership::InitialCluster> begin_round();
+  env::Pending<NamedStatuses> query(membership::InitialCluster machines, env::Duration timeout);
+  BootstrapDecision conclude(const NamedStatuses& others);
   bool may_bootstrap(const cluster::ClusterOrigin& origin, const std::optional<cluster::ClusterOrigin>& before) const;
-  void wait(std::string reason);
-  void finish(cluster::ClusterOrigin origin);
+  void report_wait(std::string reason);
+  ClusterFinder::Result finish(cluster::ClusterOrigin origin);
 
   const Parts parts_;
   const cluster::MemberConfig& config_;
@@ -91,7 +91,6 @@ class AutoFinder {
   const bool had_wal_;
   bool may_be_foreign_;  // it has data, and the last round hasn't shown which cluster it belongs to
   cluster::DesiredMembers wanted_;
-  ClusterFinder::Done done_;
   std::string lost_data_;  // why the member isn't empty
   membership::InitialCluster checked_;
   std::optional<cluster::ClusterOrigin> candidate_;  // of the last round

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <ranges>
 #include <set>
 
 #include "base/errors.h"
@@ -120,6 +121,11 @@ absl::Status urls_equal(env::NameResolver& names, std::vector<std::string> a, st
   return absl::OkStatus();
 }
 
+bool has_started(const std::vector<membership::MemberRecord>& members, MemberId id) {
+  return std::ranges::any_of(members,
+                             [id](const auto& member) { return member.id == id && !member.client_urls.empty(); });
+}
+
 // Formats the cluster as Go prints etcd's RaftCluster.
 std::string describe(const cluster::RemoteCluster::Membership& cluster) {
   std::map<MemberId, std::string> ordered;
@@ -144,21 +150,13 @@ absl::Status verify_bootstrap(env::NameResolver& names, const cluster::MemberCon
 
 ClusterFinder::ClusterFinder(Parts parts, const cluster::MemberConfig& config) : parts_(parts), config_(config) {}
 
-void ClusterFinder::find(Done done) {
-  parts_.executor.post([this, done = std::move(done)]() mutable {
-    done_ = std::move(done);
-    if (absl::Status s = check_initial_cluster(config_); !s.ok()) return finish(std::move(s));
-    auto members = membership::bootstrap_members(config_.initial_cluster, config_.initial_cluster_token);
-    if (!members.ok()) return finish(members.status());
-    members_ = *std::move(members);
-    unasked_urls_ = urls_of_others();
-    if (config_.initial_cluster_state == cluster::ClusterState::existing) return join();
-    bootstrap();
-  });
-}
-
-void ClusterFinder::finish(absl::StatusOr<cluster::ClusterOrigin> origin) {
-  std::exchange(done_, nullptr)(std::move(origin));
+env::Async<ClusterFinder::Result> ClusterFinder::find() {
+  CO_RETURN_IF_ERROR(check_initial_cluster(config_));
+  auto members = membership::bootstrap_members(config_.initial_cluster, config_.initial_cluster_token);
+  CO_RETURN_IF_ERROR(members.status());
+  members_ = *std::move(members);
+  unasked_urls_ = urls_of_others();
+  co_return co_await (config_.initial_cluster_state == cluster::ClusterState::existing ? join() : bootstrap());
 }
 
 const membership::MemberRecord& ClusterFinder::self() const {
@@ -180,199 +178,160 @@ std::vector<std::string> ClusterFinder::urls_of_others() const {
   return urls;
 }
 
-void ClusterFinder::query_members(env::Duration timeout,
-                                  UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done) {
-  if (parts_.remote == nullptr || unasked_urls_.empty())
-    return done(failed_precondition("could not retrieve cluster information from the given URLs"));
-  const std::string url = unasked_urls_.front();
-  unasked_urls_.erase(unasked_urls_.begin());
-  const cluster::RemoteCluster::Request request{url, timeout, &parts_.executor};
-  parts_.remote->get_members(request, [this, url, timeout, done = std::move(done)](
-                                          absl::StatusOr<cluster::RemoteCluster::Membership> cluster) mutable {
-    if (!cluster.ok()) {
-      if (config_.initial_cluster_state == cluster::ClusterState::existing)
-        parts_.log.warn("failed to get cluster response",
-                        {{"address", url + "/members"}, {"error", message(cluster.status())}});
-      return query_members(timeout, std::move(done));
-    }
-    if (cluster->members.empty())
-      return done(failed_precondition("failed to get raft cluster member(s) from the given URLs"));
-    done(std::move(cluster));
-  });
+env::Async<absl::StatusOr<ClusterFinder::Membership>> ClusterFinder::query_members(env::Duration timeout) {
+  while (parts_.remote != nullptr && !unasked_urls_.empty()) {
+    const cluster::RemoteCluster::Request request{unasked_urls_.front(), timeout, &parts_.executor};
+    unasked_urls_.erase(unasked_urls_.begin());
+    auto cluster =
+        co_await env::call<absl::StatusOr<Membership>>(&cluster::RemoteCluster::get_members, parts_.remote, request);
+    if (cluster.ok() && cluster->members.empty())
+      co_return failed_precondition("failed to get raft cluster member(s) from the given URLs");
+    if (cluster.ok()) co_return cluster;
+    if (config_.initial_cluster_state == cluster::ClusterState::existing)
+      parts_.log.warn("failed to get cluster response",
+                      {{"address", request.url + "/members"}, {"error", message(cluster.status())}});
+  }
+  co_return failed_precondition("could not retrieve cluster information from the given URLs");
 }
 
-void ClusterFinder::compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline,
-                                 Next next) {
-  absl::Status status = urls_equal(parts_.names, a, b);
-  if (status.code() != absl::StatusCode::kUnavailable || parts_.executor.now() + kResolveRetry > deadline)
-    return next(std::move(status));
-  parts_.log.warn("failed to resolve URL Host", {{"error", message(status)}});
-  parts_.executor.post_after(env::jittered(kResolveRetry, parts_.executor.now()),
-                             [this, a = std::move(a), b = std::move(b), deadline, next = std::move(next)]() mutable {
-                               compare_urls(std::move(a), std::move(b), deadline, std::move(next));
-                             });
+env::Pending<cluster::MemberVersions> ClusterFinder::query_versions(env::Duration timeout, LogLevel failures) {
+  const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, timeout, failures};
+  return env::call<cluster::MemberVersions>(&cluster::VersionSurvey::query, survey, others());
+}
+
+env::Async<absl::Status> ClusterFinder::compare_urls(std::vector<std::string> a, std::vector<std::string> b) {
+  for (const env::Instant deadline = parts_.executor.now() + kResolveTimeout;;) {
+    const absl::Status status = urls_equal(parts_.names, a, b);
+    if (!absl::IsUnavailable(status) || parts_.executor.now() + kResolveRetry > deadline) co_return status;
+    parts_.log.warn("failed to resolve URL Host", {{"error", message(status)}});
+    co_await env::delay(parts_.executor, env::jittered(kResolveRetry, parts_.executor.now()));
+  }
 }
 
 // --- a new cluster ---
 
-void ClusterFinder::bootstrap() {
-  compare_urls(config_.advertise_peer_urls, config_.initial_cluster.at(config_.name),
-               parts_.executor.now() + kResolveTimeout, [this](absl::Status equal) {
-                 if (!equal.ok()) return finish(not_advertised(config_, equal));
-                 query_bootstrapped();
-               });
-}
-
-// MEM-12: a member that lost its disk must not bootstrap the cluster again, because it may already have voted.
-void ClusterFinder::query_bootstrapped() {
-  query_members(kBootstrapTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
-    if (!cluster.ok()) return discover();
-    for (const membership::MemberRecord& member : cluster->members)
-      if (member.id == self().id && !member.client_urls.empty())
-        return finish(
-            failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
-    const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, kBootstrapTimeout, LogLevel::debug};
-    survey.query(others(), [this](const cluster::MemberVersions& versions) {
-      if (absl::Status status = cluster::check_none_too_old(versions); !status.ok()) return finish(std::move(status));
-      discover();
-    });
-  });
-}
-
-void ClusterFinder::discover() {
-  const auto bootstrap_with = [this](MemberId own) {
-    finish(cluster::ClusterOrigin{.kind = cluster::ClusterOrigin::Kind::bootstrapped,
-                                  .self = own,
-                                  .cluster = membership::bootstrap_cluster_id(members_),
-                                  .members = members_});
-  };
+env::Async<ClusterFinder::Result> ClusterFinder::bootstrap() {
+  const absl::Status equal =
+      co_await compare_urls(config_.advertise_peer_urls, config_.initial_cluster.at(config_.name));
+  if (!equal.ok()) co_return not_advertised(config_, equal);
   const MemberId own = self().id;
-  if (parts_.discovery == nullptr) return bootstrap_with(own);
+  // MEM-12: a member that lost its disk must not bootstrap the cluster again, because it may already have voted.
+  if (const absl::StatusOr<Membership> cluster = co_await query_members(kBootstrapTimeout); cluster.ok()) {
+    if (has_started(cluster->members, own))
+      co_return failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(own.value)));
+    CO_RETURN_IF_ERROR(cluster::check_none_too_old(co_await query_versions(kBootstrapTimeout, LogLevel::debug)));
+  }
+  if (parts_.discovery != nullptr) CO_RETURN_IF_ERROR(co_await discover());
+  co_return cluster::ClusterOrigin{.kind = cluster::ClusterOrigin::Kind::bootstrapped,
+                                   .self = own,
+                                   .cluster = membership::bootstrap_cluster_id(members_),
+                                   .members = members_};
+}
+
+// Replaces the members from the flags.
+env::Async<absl::Status> ClusterFinder::discover() {
   parts_.log.info("Bootstrapping cluster using v3 discovery.");
-  parts_.discovery->join(own, membership::to_string(config_.initial_cluster), parts_.executor,
-                         [this, own, bootstrap_with](absl::StatusOr<std::string> text) {
-                           if (!text.ok())
-                             return finish(failed_precondition(
-                                 fmt::format("failed to join discovery cluster ({})", message(text.status()))));
-                           auto cluster = membership::parse_initial_cluster(*text);
-                           if (!cluster.ok()) return finish(cluster.status());
-                           if (has_duplicate_url(*cluster))
-                             return finish(failed_precondition(fmt::format("discovery cluster {} has duplicate url",
-                                                                           membership::to_string(*cluster))));
-                           auto members = membership::bootstrap_members(*cluster, config_.initial_cluster_token);
-                           if (!members.ok()) return finish(members.status());
-                           members_ = *std::move(members);
-                           bootstrap_with(own);
-                         });
+  const auto text = co_await env::call<absl::StatusOr<std::string>>(
+      &Discovery::join, parts_.discovery, self().id, membership::to_string(config_.initial_cluster), parts_.executor);
+  if (!text.ok())
+    co_return failed_precondition(fmt::format("failed to join discovery cluster ({})", message(text.status())));
+  const auto cluster = membership::parse_initial_cluster(*text);
+  CO_RETURN_IF_ERROR(cluster.status());
+  if (has_duplicate_url(*cluster))
+    co_return failed_precondition(
+        fmt::format("discovery cluster {} has duplicate url", membership::to_string(*cluster)));
+  auto members = membership::bootstrap_members(*cluster, config_.initial_cluster_token);
+  CO_RETURN_IF_ERROR(members.status());
+  members_ = *std::move(members);
+  co_return absl::OkStatus();
 }
 
 // --- an existing cluster ---
 
-void ClusterFinder::join() {
+env::Async<ClusterFinder::Result> ClusterFinder::join() {
   if (parts_.discovery != nullptr)
-    return finish(failed_precondition("discovery URL should not be set when joining existing initial cluster"));
-  query_membership();
+    co_return failed_precondition("discovery URL should not be set when joining existing initial cluster");
+  const absl::StatusOr<Membership> existing = co_await find_matching_membership();
+  CO_RETURN_IF_ERROR(existing.status());
+  std::ranges::sort(members_, {}, &membership::MemberRecord::id);
+  const cluster::MemberVersions versions = co_await query_versions(config_.request_timeout(), LogLevel::warn);
+  CO_RETURN_IF_ERROR(cluster::check_none_too_old(versions));
+  if (!is_compatible(versions, co_await is_downgrading(), parts_.log))
+    co_return failed_precondition("incompatible with current running cluster");
+  if (std::ranges::count_if(existing->members, &membership::MemberRecord::is_learner) > config_.max_learners)
+    co_return failed_precondition("membership: too many learner members in cluster");
+  co_return cluster::ClusterOrigin{.kind = cluster::ClusterOrigin::Kind::joined,
+                                   .self = self().id,
+                                   .cluster = existing->cluster,
+                                   .members = members_,
+                                   .remotes = existing->members};
 }
 
-void ClusterFinder::query_membership() {
-  query_members(kJoinTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
-    if (!cluster.ok() && !mismatch_.ok()) return finish(mismatch_);
+// Unlike etcd, asks the next peer if a list differs from the flags. That peer may lag, and may be unable to catch up
+// until this member votes.
+env::Async<absl::StatusOr<ClusterFinder::Membership>> ClusterFinder::find_matching_membership() {
+  absl::Status mismatch;  // of the first list
+  Membership existing;
+  Members seen;  // in any list
+  for (bool is_found = false; !is_found;) {
+    absl::StatusOr<Membership> cluster = co_await query_members(kJoinTimeout);
+    if (!cluster.ok() && !mismatch.ok()) co_return mismatch;
     if (!cluster.ok())
-      return finish(
-          failed_precondition(fmt::format("cannot fetch cluster info from peer urls: {}", message(cluster.status()))));
-    if (!mismatch_.ok() && cluster->cluster != existing_.cluster) return query_membership();
-    existing_ = *std::move(cluster);
-    for (const membership::MemberRecord& member : existing_.members)
-      if (!member.client_urls.empty()) started_.insert(member.id);
-    if (existing_.members.size() != members_.size()) return on_mismatch("member count is unequal");
-    std::vector<size_t> free(members_.size());
-    for (size_t i = 0; i < free.size(); ++i) free[i] = i;
-    match(0, std::move(free));
-  });
-}
-
-// Unlike etcd, asks the next peer. This one may lag, and may be unable to catch up until this member votes.
-void ClusterFinder::on_mismatch(std::string_view reason) {
-  mismatch_.Update(failed_precondition(fmt::format("error validating peerURLs {}: {}", describe(existing_), reason)));
-  query_membership();
-}
-
-// If the peers disagree, the matching list may be the outdated one, so no peer may have seen this ID in use.
-void ClusterFinder::on_match() {
-  if (mismatch_.ok()) return check_compatible();
-  if (started_.contains(self().id)) return query_membership();
-  query_members(kJoinTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> other) {
-    if (!other.ok()) return check_compatible();
-    for (const membership::MemberRecord& member : other->members)
-      if (member.id == self().id && !member.client_urls.empty()) return finish(mismatch_);
-    on_match();
-  });
-}
-
-// Finds the member in the flags that has the same URLs as the cluster's member number `existing`, and sets its id. Then
-// continues with the next member.
-void ClusterFinder::match(size_t existing, std::vector<size_t> free) {
-  if (existing == existing_.members.size()) return on_match();
-  const membership::MemberRecord& member = existing_.members[existing];
-  absl::Status last;
-  for (size_t i = 0; i < free.size(); ++i) {
-    membership::MemberRecord& candidate = members_[free[i]];
-    absl::Status equal = urls_equal(parts_.names, member.peer_urls, candidate.peer_urls);
-    if (equal.ok()) {
-      candidate.id = member.id;
-      candidate.is_learner = false;  // the log will set it
-      free.erase(free.begin() + static_cast<ptrdiff_t>(i));
-      return match(existing + 1, std::move(free));
-    }
-    last = std::move(equal);
+      co_return failed_precondition(
+          fmt::format("cannot fetch cluster info from peer urls: {}", message(cluster.status())));
+    if (!mismatch.ok() && cluster->cluster != existing.cluster) continue;
+    existing = *std::move(cluster);
+    seen.insert(seen.end(), existing.members.begin(), existing.members.end());
+    const std::string reason = co_await match(existing.members);
+    if (!reason.empty())
+      mismatch.Update(failed_precondition(fmt::format("error validating peerURLs {}: {}", describe(existing), reason)));
+    is_found = reason.empty() && (mismatch.ok() || !has_started(seen, self().id));
   }
-  const auto refuse = [this, member](const absl::Status& why) {
-    on_mismatch(fmt::format("PeerURLs: no match found for existing member ({}, [{}]), last resolver error ({})",
-                            hex_id(member.id.value), fmt::join(member.peer_urls, " "), message(why)));
-  };
-  if (free.empty() || last.code() != absl::StatusCode::kUnavailable) return refuse(last);
-  // A name can't be resolved: retry until it can, then match this member again.
-  const std::vector<std::string> candidate = members_[free.back()].peer_urls;
-  compare_urls(member.peer_urls, candidate, parts_.executor.now() + kResolveTimeout,
-               [this, existing, free = std::move(free), refuse](absl::Status equal) mutable {
-                 if (equal.code() == absl::StatusCode::kUnavailable) return refuse(equal);
-                 match(existing, std::move(free));
-               });
+  // If the peers disagree, the matching list may be the outdated one, so no peer may have seen this ID in use.
+  while (!mismatch.ok()) {
+    const absl::StatusOr<Membership> other = co_await query_members(kJoinTimeout);
+    if (!other.ok()) break;
+    if (has_started(other->members, self().id)) co_return mismatch;
+  }
+  co_return existing;
 }
 
-void ClusterFinder::check_compatible() {
-  std::sort(members_.begin(), members_.end(),
-            [](const membership::MemberRecord& a, const membership::MemberRecord& b) { return a.id < b.id; });
-  const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, config_.request_timeout()};
-  survey.query(others(), [this](cluster::MemberVersions versions) {
-    if (absl::Status status = cluster::check_none_too_old(versions); !status.ok()) return finish(std::move(status));
-    versions_ = std::move(versions);
-    query_downgrading(0);
-  });
+// Gives each member in the flags the ID of the existing one with the same URLs. Returns why that fails, or "".
+env::Async<std::string> ClusterFinder::match(Members existing) {
+  if (existing.size() != members_.size()) co_return "member count is unequal";
+  auto free = std::views::iota(size_t{0}, members_.size()) | std::ranges::to<std::vector>();
+  for (auto member = existing.begin(); member != existing.end();) {
+    absl::Status last;
+    const auto found = std::ranges::find_if(free, [&](size_t candidate) {
+      last = urls_equal(parts_.names, member->peer_urls, members_[candidate].peer_urls);
+      return last.ok();
+    });
+    if (found != free.end()) {
+      members_[*found].id = member->id;
+      members_[*found].is_learner = false;  // the log will set it
+      free.erase(found);
+      ++member;
+      continue;
+    }
+    // If a name can't be resolved, it waits until it can, and then matches this member again.
+    if (absl::IsUnavailable(last)) {
+      last = co_await compare_urls(member->peer_urls, members_[free.back()].peer_urls);
+      if (!absl::IsUnavailable(last)) continue;
+    }
+    co_return fmt::format("PeerURLs: no match found for existing member ({}, [{}]), last resolver error ({})",
+                          hex_id(member->id.value), fmt::join(member->peer_urls, " "), message(last));
+  }
+  co_return "";
 }
 
-void ClusterFinder::query_downgrading(size_t next) {
-  const std::vector<std::string> urls = urls_of_others();
-  if (parts_.remote == nullptr || next >= urls.size()) return check_versions(false);
-  parts_.remote->is_downgrading({urls[next], config_.request_timeout(), &parts_.executor},
-                                [this, next](absl::StatusOr<bool> downgrading) {
-                                  if (downgrading.ok()) return check_versions(*downgrading);
-                                  query_downgrading(next + 1);
-                                });
-}
-
-void ClusterFinder::check_versions(bool downgrading) {
-  if (!is_compatible(versions_, downgrading, parts_.log))
-    return finish(failed_precondition("incompatible with current running cluster"));
-  const auto learners = std::count_if(existing_.members.begin(), existing_.members.end(),
-                                      [](const membership::MemberRecord& m) { return m.is_learner; });
-  if (learners > config_.max_learners)
-    return finish(failed_precondition("membership: too many learner members in cluster"));
-  finish(cluster::ClusterOrigin{.kind = cluster::ClusterOrigin::Kind::joined,
-                                .self = self().id,
-                                .cluster = existing_.cluster,
-                                .members = members_,
-                                .remotes = existing_.members});
+env::Async<bool> ClusterFinder::is_downgrading() {
+  for (const std::string& url : urls_of_others()) {
+    const cluster::RemoteCluster::Request request{url, config_.request_timeout(), &parts_.executor};
+    const auto downgrading =
+        co_await env::call<absl::StatusOr<bool>>(&cluster::RemoteCluster::is_downgrading, parts_.remote, request);
+    if (downgrading.ok()) co_return *downgrading;
+  }
+  co_return false;
 }
 
 bool is_compatible(const cluster::MemberVersions& versions, bool downgrading, Logger& log) {

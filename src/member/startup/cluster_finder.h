@@ -8,7 +8,6 @@
 #pragma once
 
 #include <memory>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -17,6 +16,7 @@
 #include "cluster/cluster_origin.h"
 #include "cluster/member_config.h"
 #include "cluster/remote_cluster.h"
+#include "env/async.h"
 #include "env/executor.h"
 #include "env/process.h"
 #include "membership/cluster.h"
@@ -45,46 +45,35 @@ class ClusterFinder {
   };
   ClusterFinder(Parts parts, const cluster::MemberConfig& config);
 
-  // Must be called once, on any thread. `done` runs on the executor; the finder must live until then.
-  // FailedPrecondition, with etcd's text, if this member can't bootstrap or join the cluster.
-  using Done = UniqueFunction<void(absl::StatusOr<cluster::ClusterOrigin>)>;
-  void find(Done done);
+  // Must be called once, on the executor. FailedPrecondition, with etcd's text, if this member can't bootstrap or join
+  // the cluster.
+  using Result = absl::StatusOr<cluster::ClusterOrigin>;
+  env::Async<Result> find();
 
  private:
   using Members = std::vector<membership::MemberRecord>;
-  using Next = UniqueFunction<void(absl::Status)>;
-  void bootstrap();
-  void query_bootstrapped();
-  void discover();
-  void join();
-  void query_membership();
-  void match(size_t existing, std::vector<size_t> free);
-  void on_mismatch(std::string_view reason);
-  void on_match();
-  void check_compatible();
-  void query_downgrading(size_t next);
-  void check_versions(bool downgrading);
+  using Membership = cluster::RemoteCluster::Membership;
+  env::Async<Result> bootstrap();
+  env::Async<absl::Status> discover();
+  env::Async<Result> join();
+  env::Async<absl::StatusOr<Membership>> find_matching_membership();
+  env::Async<std::string> match(Members existing);
+  env::Async<bool> is_downgrading();
 
   // Requests the member list from `unasked_urls_`, one after the other, until one responds.
-  void query_members(env::Duration timeout,
-                     UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done);
-  // Compares two URL lists as etcd does: if the texts differ, by their resolved addresses. Retries until `deadline`
-  // while a name can't be resolved.
-  void compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline, Next next);
+  env::Async<absl::StatusOr<Membership>> query_members(env::Duration timeout);
+  env::Pending<cluster::MemberVersions> query_versions(env::Duration timeout, LogLevel failures);
+  // Compares two URL lists as etcd does: if the texts differ, by their resolved addresses. Retries for a while if a
+  // name can't be resolved.
+  env::Async<absl::Status> compare_urls(std::vector<std::string> a, std::vector<std::string> b);
   Members others() const;
   std::vector<std::string> urls_of_others() const;
   const membership::MemberRecord& self() const;
-  void finish(absl::StatusOr<cluster::ClusterOrigin> origin);
 
   const Parts parts_;
   const cluster::MemberConfig& config_;
-  Done done_;
   Members members_;  // from the flags
   std::vector<std::string> unasked_urls_;
-  absl::Status mismatch_;       // of the first member list that differs from the flags
-  std::set<MemberId> started_;  // members that have published client URLs, according to any peer
-  cluster::RemoteCluster::Membership existing_;
-  cluster::MemberVersions versions_;
 };
 
 // Checks whether the flags allow this member to bootstrap a cluster. Resolves names without retries (etcd config.go

@@ -23,7 +23,6 @@ using Kind = cluster::RepairRequest::Kind;
 constexpr env::Duration kRepairWarningInterval = std::chrono::seconds(10);
 constexpr int kPatienceElectionTimeouts = 10;
 constexpr int kQueuedRequestsMax = 16;
-constexpr uint64_t kTornTailRequestsMax = 8;
 constexpr size_t kDownloadAttempts = 3;
 constexpr size_t kFetchedBytesMax = 1 << 30;
 
@@ -60,7 +59,6 @@ absl::StatusOr<std::string> predict_log_repair(const wal::WalEnvironment& enviro
   absl::StatusOr<LocalData> local = read_local_data(environment, config);
   RETURN_IF_ERROR(local.status());
   const wal::SalvagedLog& log = local->log;
-  if (log.end == wal::LogEnd::torn) local->summary.end = wal::LogEnd::intact;
   const std::vector<raft::EntryId> targets = cluster::plan_log_recovery(local->summary, {}).targets;
   for (const raft::EntryId target : targets)
     for (const raft::EntryId base : {raft::EntryId{log.snapshot.term, log.snapshot.index}, local->summary.committed})
@@ -85,10 +83,26 @@ bool DataRepair::can_try(const absl::Status& error) const {
   return backend::is_corruption(error) ? !has_replaced_ : !has_recovered_log_;
 }
 
-void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done) {
-  CHECK(!done_ && can_try(error));
+env::Async<absl::Status> DataRepair::run(absl::Status error) {
+  CHECK(!is_running_ && can_try(error));
+  is_running_ = true;
+  absl::Status status = begin(std::move(error));
+  while (status.ok()) {
+    const Outcome outcome = co_await run_round();
+    const auto* const obstacle = std::get_if<Obstacle>(&outcome);
+    status = obstacle != nullptr ? report_or_give_up(obstacle->text) : std::get<absl::Status>(outcome);
+    if (obstacle == nullptr || !status.ok()) break;
+    co_await env::delay(parts_.executor, backoff_.next(parts_.executor.now()));
+  }
+  has_recovered_log_ = has_recovered_log_ || is_for_log_;
+  is_running_ = false;
+  close_database();
+  local_.log = {};
+  co_return status;
+}
+
+absl::Status DataRepair::begin(absl::Status error) {
   error_ = std::move(error);
-  done_ = std::move(done);
   backoff_.reset();
   lacked_database_ = !parts_.environment.files.exists(config_.backend_path()).value_or(true);
   absl::StatusOr<LocalData> local = read_local_data(parts_.environment, config_);
@@ -96,42 +110,37 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
   if (!local.ok()) {
     const absl::Status both = make_status(local.status().code(), fmt::format("{}. The WAL can't be used either: {}",
                                                                              message(error_), message(local.status())));
-    return finish(datadir::needs_new_id(local.status()) ? datadir::make_needs_new_id(both) : both);
+    return datadir::needs_new_id(local.status()) ? datadir::make_needs_new_id(both) : both;
   }
   local_ = *std::move(local);
   wal::SalvagedLog& log = local_.log;
   // The WAL comes first, because it must record a fetched database.
   const bool is_database = backend::is_corruption(error_);
-  if (!is_database && wal::fault_of(error_) != wal::Fault::torn_tail) log.corruption.Update(error_);
-  is_for_log_ = !has_recovered_log_ && (!is_database || !log.corruption.ok() || log.end != wal::LogEnd::intact);
-  if (is_for_log_ && !log.corruption.ok()) error_ = log.corruption;
-  const char* const task = !is_for_log_ ? "the database is corrupt; repairing it"
-                           : log.corruption.ok()
-                               ? "the last write to the WAL was interrupted; comparing it with the other members"
-                               : "the WAL is corrupt; repairing it";
+  if (!is_database) log.corruption.Update(error_);
+  is_for_log_ = !has_recovered_log_ && !log.corruption.ok();
+  if (is_for_log_) error_ = log.corruption;
+  const char* const task = is_for_log_ ? "the WAL is corrupt; repairing it" : "the database is corrupt; repairing it";
   is_waiting_ = false;
   parts_.on_progress(task);
   parts_.environment.logger.audited(Audited::repair, LogLevel::warn, task,
                                     {{"error", message(error_)}, {"peer-urls", local_.peer_urls}});
   bases_ = {{.metadata = {log.snapshot.conf_state.value_or(raft::ConfState()), log.snapshot.index, log.snapshot.term}}};
   if (local_.applied.metadata.index > log.snapshot.index) bases_.push_back(local_.applied);
-  begin_round();
+  return absl::OkStatus();
 }
 
-void DataRepair::begin_round() {
+env::Async<DataRepair::Outcome> DataRepair::run_round() {
   const auto has_appeared = lacked_database_ ? parts_.environment.files.exists(config_.backend_path()) : false;
   if (has_appeared.ok() && *has_appeared)  // after an error, the next round looks again
     parts_.process.restart(fmt::format("{} has appeared, as after a late mount; restarting", config_.backend_path()));
   // All known peers may have been replaced, and --members-file may name their successors only now.
   desired_.reload();
   auto listed = local_.peer_urls.empty() ? std::set<std::string>() : urls_of_others(desired_.list(), config_);
-  peers_.survey(std::move(listed), [this](RepairPeers::Survey survey) {
-    survey_ = std::move(survey);
-    // For example, a peer that finishes its startup between the survey's two requests responds only to the second.
-    has_failed_request_ = std::ranges::any_of(
-        survey_.running, [this](const auto& peer) { return std::ranges::count(survey_.donors, peer.first) == 0; });
-    is_for_log_ ? recover_log() : rebuild_database(0, {});
-  });
+  survey_ = co_await peers_.survey(std::move(listed));
+  // For example, a peer that finishes its startup between the survey's two requests responds only to the second.
+  has_failed_request_ = std::ranges::any_of(
+      survey_.running, [this](const auto& peer) { return !std::ranges::contains(survey_.donors, peer.first); });
+  co_return co_await (is_for_log_ ? recover_log() : rebuild_database());
 }
 
 bool DataRepair::has_timed_out(env::Instant since) const {
@@ -141,7 +150,12 @@ bool DataRepair::has_timed_out(env::Instant since) const {
 // A whole database is expensive, so a peer that may have the lost data gets another chance first.
 bool DataRepair::should_ask_again() const { return has_failed_request_ && !is_overdue(); }
 
-void DataRepair::end_round(const std::string& obstacle) {
+absl::Status DataRepair::report_or_give_up(std::string obstacle) {
+  if (survey_.has_other_history)
+    obstacle = fmt::format(
+        "other members lack entry {}, which was committed, as after a rollback of their disks. Copy all data "
+        "directories before you choose a side (docs/volumes.md)",
+        local_.summary.lineage.end().index.value);
   const bool is_unrepairable = is_for_log_ && plan_.targets.empty() && survey_.has_leader;
   if (!is_unrepairable) unrepairable_since_ = parts_.executor.now();
   if (local_.peer_urls.empty())
@@ -156,7 +170,7 @@ void DataRepair::end_round(const std::string& obstacle) {
   if (const env::Instant now = parts_.executor.now(); now >= next_warning_) {
     next_warning_ = now + kRepairWarningInterval;
     parts_.environment.logger.warn(
-        is_contradicted_
+        survey_.has_other_history
             ? "can't repair this member, and it may have the only copy of some writes. Keep its data directory"
             : "can't repair this member yet; trying again. Start the other members, or list their replacements in "
               "--members-file. If the cluster has a quorum, you can replace this member instead. If it has none and "
@@ -166,25 +180,17 @@ void DataRepair::end_round(const std::string& obstacle) {
          {"peer-error",
           survey_.etcd_urls != 0 ? "etcd members can't send data for a repair" : message(survey_.error)}});
   }
-  parts_.executor.post_after(backoff_.next(parts_.executor.now()), [this] { begin_round(); });
+  return absl::OkStatus();
 }
 
-void DataRepair::give_up(std::string_view reason) {
+absl::Status DataRepair::give_up(std::string_view reason) const {
   const absl::Status status = make_status(error_.code(), fmt::format("{}. {}", message(error_), reason));
-  finish(local_.peer_urls.empty() ? status : datadir::make_needs_new_id(status));
+  return local_.peer_urls.empty() ? status : datadir::make_needs_new_id(status);
 }
 
 void DataRepair::close_database() {
   rebuild_.reset();
   original_ = absl::UnavailableError("not open");
-}
-
-void DataRepair::finish(absl::Status status) {
-  has_recovered_log_ = has_recovered_log_ || is_for_log_;
-  is_contradicted_ = false;
-  close_database();
-  local_.log = {};
-  std::exchange(done_, nullptr)(std::move(status));
 }
 
 std::vector<std::string> DataRepair::database_donors(Index needed) const {
@@ -194,148 +200,100 @@ std::vector<std::string> DataRepair::database_donors(Index needed) const {
   return urls;
 }
 
-// Ends the round unless the download succeeds.
-void DataRepair::fetch_database(Index needed, const std::string& obstacle,
-                                UniqueFunction<void(raft::Snapshot)> fetched) {
+env::Async<std::variant<raft::Snapshot, DataRepair::Obstacle>> DataRepair::fetch_database(Index needed,
+                                                                                          std::string obstacle) {
   const std::vector<std::string> urls = database_donors(needed);
-  if (urls.empty() || parts_.executor.now() < next_download_) return end_round(obstacle);
+  if (urls.empty() || parts_.executor.now() < next_download_) co_return Obstacle{obstacle};
   const std::string& url = urls[downloads_++ % urls.size()];
   is_waiting_ = false;
   parts_.on_progress("fetching the database from " + url);
   parts_.environment.logger.info("fetching the database", {{"peer-url", url}, {"reason", obstacle}});
-  fetcher_.fetch(url, needed,
-                 [this, url, fetched = std::move(fetched)](absl::StatusOr<raft::Snapshot> snapshot) mutable {
-                   if (snapshot.ok()) return fetched(*std::move(snapshot));
-                   if (absl::IsResourceExhausted(snapshot.status())) {
-                     next_warning_ = parts_.executor.now();
-                     next_download_ = next_warning_ + kRepairWarningInterval;
-                     if (rebuild_ != nullptr) next_rebuild_ = next_download_ + kRepairWarningInterval;
-                     rebuild_.reset();  // its copy takes space too
-                   }
-                   end_round(fmt::format("failed to fetch a database from {}: {}", url, message(snapshot.status())));
-                 });
+  absl::StatusOr<raft::Snapshot> snapshot = co_await fetcher_.fetch(url, needed);
+  if (snapshot.ok()) co_return *std::move(snapshot);
+  if (absl::IsResourceExhausted(snapshot.status())) {
+    next_warning_ = parts_.executor.now();
+    next_download_ = next_warning_ + kRepairWarningInterval;
+    if (rebuild_ != nullptr) next_rebuild_ = next_download_ + kRepairWarningInterval;
+    rebuild_.reset();  // its copy takes space too
+  }
+  co_return Obstacle{fmt::format("failed to fetch a database from {}: {}", url, message(snapshot.status()))};
 }
 
 // --- the WAL ---
 
-// An ordinary power cut must not need an operator, nor all members.
-bool DataRepair::may_drop_torn_tail() const {
-  return local_.summary.end == wal::LogEnd::torn &&
-         (local_.peer_urls.empty() || survey_.has_leader || survey_.etcd_urls != 0 || is_overdue());
-}
-
-void DataRepair::drop_torn_tail() {
-  local_.summary.end = wal::LogEnd::intact;
-  local_.log.corruption.ok() && survey_.logs.empty() ? finish(absl::OkStatus()) : recover_log();
-}
-
-void DataRepair::recover_log() {
-  is_contradicted_ = false;
-  plan_ = cluster::plan_log_recovery(local_.summary, survey_.logs);
-  if (may_drop_torn_tail() && (plan_.targets.empty() || survey_.logs.empty())) return drop_torn_tail();
-  if (plan_.targets.empty()) return end_round(plan_.waits_for);
-  // The peers that have responded may have what the torn tail held.
-  if (local_.log.end == wal::LogEnd::torn) std::ranges::reverse(plan_.targets);
-  missing_ = Index(UINT64_MAX);
-  lacks_memory_ = false;
-  complete_log(0, 0);
-}
-
-// Fetches the entries of one target, from its end backwards, as long as the peers have them. `requests` counts those sent
-// for it so far. Each covers more indexes, in case overwritten entries hide the size of the hole.
-void DataRepair::complete_log(size_t target, uint64_t requests) {
-  if (target == plan_.targets.size()) return on_log_incomplete();
-  const wal::LogFragments& fragments = local_.log.fragments;
-  Index missing(1);
-  for (const raft::Snapshot& base : bases_) {
-    if (!base.metadata.index && !local_.may_replay_from_start) continue;
-    const wal::LogFragments::Trace trace =
-        fragments.trace({base.metadata.term, base.metadata.index}, plan_.targets[target]);
-    missing = trace.missing;
-    if (!missing && contains(base.metadata.index, trace.entries, local_.last_committed))
-      return finish(write_log(base, trace.entries));
-  }
-  // The other members were rolled back, and this one may have the only copy (rule 9 of docs/decisions/0117).
-  if (!missing) {
-    is_contradicted_ = true;
-    return complete_log(target + 1, 0);
-  }
-  // That many requests mean that the member is far behind, which is better left to Raft.
-  if (local_.log.corruption.ok() && requests >= kTornTailRequestsMax) {
-    missing_ = missing;
-    return complete_log(target + 1, 0);
-  }
-  const uint64_t window = uint64_t{1} << std::min<uint64_t>(requests, 32);
-  const auto above = fragments.entries.lower_bound({missing, Term()});
-  const Index known = above == fragments.entries.begin() ? Index(0) : std::prev(above)->second.index;
-  const Index after =
-      std::max(bases_.back().metadata.index, std::min(known, missing - std::min(window, missing.value)));
-  // A database needs less memory than many entries, and so may a later target. But the entries may be the only copy.
-  const bool can_download = !database_donors(missing).empty() && downloads_ < kDownloadAttempts;
-  const bool has_alternative = can_download || (target + 1 < plan_.targets.size() && !is_overdue());
-  const Thresholds& thresholds = config_.thresholds;
-  const bool has_memory =
-      fetched_bytes_ < (has_alternative ? thresholds.fetched_entry_bytes()
-                                        : std::min(thresholds.unapplied_entry_bytes(), kFetchedBytesMax));
-  lacks_memory_ = lacks_memory_ || !has_memory;
-  peers_.send(has_memory ? survey_.donors : std::vector<std::string>(),
-              {.kind = Kind::entries, .index = missing, .first = after + 1},
-              [this, target, requests, missing](RepairPeers::Responses responses) {
-                bool has_grown = false;
-                const size_t bytes_before = bytes_in(local_.log.fragments);
-                for (size_t i = responses.size(); i > 0; --i) {
-                  if (auto& response = responses[i - 1]; response.ok()) {
-                    has_grown |= local_.log.fragments.merge(std::move(response->fragments));
-                    continue;
-                  }
-                  has_failed_request_ = true;
-                  // A hung peer must not cost more than one timeout in a round.
-                  survey_.donors.erase(survey_.donors.begin() + static_cast<ptrdiff_t>(i - 1));
-                }
-                fetched_bytes_ += bytes_in(local_.log.fragments) - bytes_before;
-                if (!has_grown) missing_ = std::min(missing_, missing);
-                has_grown ? complete_log(target, requests + 1) : complete_log(target + 1, 0);
-              });
-}
-
-void DataRepair::on_log_incomplete() {
-  const std::string obstacle = fmt::format("no reachable member has an intact copy of entry {}{}", missing_.value,
-                                           lacks_memory_ ? ", or this member has too little memory to fetch it" : "");
-  if (may_drop_torn_tail()) return drop_torn_tail();
-  if (is_contradicted_)
-    return end_round(fmt::format(
-        "the other members lack entry {}, which was committed, as after a rollback of their disks. Copy all data "
-        "directories before you choose a side (docs/volumes.md)",
-        local_.last_committed.index.value));
-  if (local_.log.corruption.ok() || should_ask_again()) return end_round(obstacle);
-  fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
+env::Async<DataRepair::Outcome> DataRepair::recover_log() {
+  while (true) {
+    plan_ = cluster::plan_log_recovery(local_.summary, survey_.logs);
+    if (plan_.targets.empty()) co_return Obstacle{plan_.waits_for};
+    missing_ = Index(UINT64_MAX);
+    lacks_memory_ = false;
+    for (size_t target = 0; target < plan_.targets.size(); ++target)
+      if (const std::optional<absl::Status> written = co_await complete_log(target)) co_return *written;
+    const std::string obstacle = fmt::format("no reachable member has an intact copy of entry {}{}", missing_.value,
+                                             lacks_memory_ ? ", or this member has too little memory to fetch it" : "");
+    if (should_ask_again()) co_return Obstacle{obstacle};
+    auto fetched = co_await fetch_database(missing_, obstacle);
+    if (const auto* const failure = std::get_if<Obstacle>(&fetched)) co_return *failure;
     coverage_probe<"startup.wal_repaired_with_snapshot">();
+    // It plans again without a new survey, which would move the target by all that was written during the download.
+    bases_ = {std::get<raft::Snapshot>(std::move(fetched))};
     auto& entries = local_.log.fragments.entries;
-    entries.erase(entries.begin(), entries.lower_bound({snapshot.metadata.index, Term()}));
+    entries.erase(entries.begin(), entries.lower_bound({bases_.front().metadata.index, Term()}));
     fetched_bytes_ = 0;
-    bases_ = {std::move(snapshot)};
-    recover_log();  // a new survey would move the target by all that was written during the download
-  });
+  }
 }
 
-// After a torn tail, the rest of the WAL is intact, and the new entries are simply appended.
-absl::Status DataRepair::extend_log(const raft::HardState& state, std::span<const raft::Entry> entries) {
-  const auto opened = wal::Wal::open_newest(parts_.environment, datadir::wal_options(parts_.environment.files, config_),
-                                            config_.wal_path(), {}, wal::omit_all);
-  RETURN_IF_ERROR(opened.status());
-  for (const raft::Entry& own : opened->contents.entries)
-    if (!entries.empty() && own.index == entries.front().index && own.term == entries.front().term)
-      entries = entries.subspan(1);
-  uint64_t bytes = 0;
-  for (const raft::Entry& entry : entries) bytes += sizeof entry + entry.data.size();
-  if (bytes > opened->wal->free_space_if_low().value_or(bytes)) {  // a member must start on a full disk
-    parts_.environment.logger.error("no space left for the other members' entries; starting without them");
-    entries = {};
+// Fetches the entries of one target, from its end backwards, and writes the log. Returns nullopt if the peers don't
+// have them. Each request covers more indexes, in case overwritten entries hide the size of the hole.
+env::Async<std::optional<absl::Status>> DataRepair::complete_log(size_t target) {
+  wal::LogFragments& fragments = local_.log.fragments;
+  for (uint64_t requests = 0;; ++requests) {
+    Index missing(1);
+    for (const raft::Snapshot& base : bases_) {
+      if (!base.metadata.index && !local_.may_replay_from_start) continue;
+      const wal::LogFragments::Trace trace =
+          fragments.trace({base.metadata.term, base.metadata.index}, plan_.targets[target]);
+      missing = trace.missing;
+      if (!missing && contains(base.metadata.index, trace.entries, local_.summary.lineage.end()))
+        co_return write_log(base, trace.entries);
+    }
+    // The other members were rolled back, and this one may have the only copy (rule 9 of docs/decisions/0117).
+    if (!missing) {
+      survey_.has_other_history = true;
+      co_return std::nullopt;
+    }
+    const uint64_t window = uint64_t{1} << std::min<uint64_t>(requests, 32);
+    const auto above = fragments.entries.lower_bound({missing, Term()});
+    const Index known = above == fragments.entries.begin() ? Index(0) : std::prev(above)->second.index;
+    const Index after =
+        std::max(bases_.back().metadata.index, std::min(known, missing - std::min(window, missing.value)));
+    // A database needs less memory than many entries, and so may a later target. But the entries may be the only copy.
+    const bool can_download = !database_donors(missing).empty() && downloads_ < kDownloadAttempts;
+    const bool has_alternative = can_download || (target + 1 < plan_.targets.size() && !is_overdue());
+    const Thresholds& thresholds = config_.thresholds;
+    const bool has_memory =
+        fetched_bytes_ < (has_alternative ? thresholds.fetched_entry_bytes()
+                                          : std::min(thresholds.unapplied_entry_bytes(), kFetchedBytesMax));
+    lacks_memory_ = lacks_memory_ || !has_memory;
+    RepairPeers::Responses responses;
+    if (has_memory)
+      responses = co_await peers_.send(survey_.donors, {.kind = Kind::entries, .index = missing, .first = after + 1});
+    bool has_grown = false;
+    const size_t bytes_before = bytes_in(fragments);
+    for (size_t i = responses.size(); i > 0; --i) {
+      if (auto& response = responses[i - 1]; response.ok()) {
+        has_grown |= fragments.merge(std::move(response->fragments));
+        continue;
+      }
+      has_failed_request_ = true;
+      // A hung peer must not cost more than one timeout in a round.
+      survey_.donors.erase(survey_.donors.begin() + static_cast<ptrdiff_t>(i - 1));
+    }
+    fetched_bytes_ += bytes_in(fragments) - bytes_before;
+    if (has_grown) continue;
+    missing_ = std::min(missing_, missing);
+    co_return std::nullopt;
   }
-  // The term comes first, so that no earlier leader relies on entries that are replaced here.
-  RETURN_IF_ERROR(opened->wal->save(state, {}));
-  RETURN_IF_ERROR(opened->wal->save({}, entries));
-  return opened->wal->close();
 }
 
 absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const raft::Entry> entries) {
@@ -347,7 +305,6 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
   if (term != state.term) state = {.term = term, .commit = state.commit};
   if (plan_.term && !state.vote) state.vote = local_.self.node_id;  // it may have voted for any member
   state.commit = std::clamp(state.commit, at.index, last);
-  if (local_.log.corruption.ok()) return extend_log(state, entries);
   if (!base.data.empty()) RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(base));
   const wal::SnapshotRecord record =
       base.data.empty() ? local_.log.snapshot : wal::SnapshotRecord{at.index, at.term, at.conf_state};
@@ -367,11 +324,12 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
 
 // --- the database ---
 
-// Continues the rebuild. If it has gaps, asks the peers in turn, from `donor` on. Leases change so often that no two
-// members may have the same ones, so a second turn adjusts them.
-void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecord> offered) {
+// Continues the rebuild. If it has gaps, asks the peers in turn. Leases change so often that no two members may have
+// the same ones, so a second turn adjusts them.
+env::Async<DataRepair::Outcome> DataRepair::rebuild_database() {
   const wal::WalEnvironment& environment = parts_.environment;
-  if (has_rebuilt_ || parts_.executor.now() < next_rebuild_) return replace_database("no member can send its database");
+  if (has_rebuilt_ || parts_.executor.now() < next_rebuild_)
+    co_return co_await replace_database("no member can send its database");
   absl::StatusOr<backend::RebuildProgress> progress;
   if (rebuild_ == nullptr) {
     auto begun = backend::begin_rebuild(parts_.database, mvcc::kRecordFormat, environment.files, environment.logger);
@@ -380,54 +338,57 @@ void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecor
     else
       progress = begun.status();
   }
-  if (rebuild_ != nullptr) progress = rebuild_->step(config_.thresholds.import_commit_bytes, std::move(offered));
-  if (!progress.ok()) {
-    // Only corruption and a lack of space are reasons to take another member's database.
-    if (absl::IsUnknown(progress.status()) || absl::IsPermissionDenied(progress.status()) ||
-        absl::IsUnavailable(progress.status()))
-      return finish(progress.status());
-    environment.logger.warn("can't rebuild the database", {{"error", message(progress.status())}});
-    rebuild_.reset();
-    const bool lacks_space = absl::IsResourceExhausted(progress.status());
-    if (lacks_space && local_.peer_urls.empty()) return finish(progress.status());
-    has_rebuilt_ = !lacks_space && (backend::is_corruption(progress.status()) || !absl::IsDataLoss(progress.status()));
-    next_rebuild_ = parts_.executor.now() + kRepairWarningInterval;
-    return replace_database(std::string(message(progress.status())));
+  std::vector<backend::StoredRecord> offered;
+  for (size_t donor = 0; rebuild_ != nullptr;) {
+    progress = rebuild_->step(config_.thresholds.import_commit_bytes, std::exchange(offered, {}));
+    if (!progress.ok() || progress->is_done) break;
+    if (progress->gaps.empty()) {
+      co_await env::delay(parts_.executor, {});  // so that other members' requests get a turn
+      continue;
+    }
+    if (std::exchange(first_gap_, progress->gaps.front().from) != progress->gaps.front().from) donor = 0;  // progress
+    const size_t donors = survey_.donors.size();
+    const auto is_lease = [](const backend::Gap& gap) { return gap.bucket == backend::Bucket::lease; };
+    if (donor >= (std::ranges::any_of(progress->gaps, is_lease) ? 2 * donors : donors)) {
+      const std::string obstacle = fmt::format("no reachable member has the lost records of the bucket \"{}\"",
+                                               backend::name(progress->gaps.front().bucket));
+      if (should_ask_again()) co_return Obstacle{obstacle};
+      co_return co_await replace_database(obstacle);
+    }
+    const bool aligns = donor >= donors;
+    for (backend::Gap& gap : progress->gaps)
+      if (aligns && is_lease(gap)) gap.records_max = UINT64_MAX;
+    auto response =
+        co_await peers_.send_to(survey_.donors[donor++ % donors], {.kind = Kind::gaps, .gaps = progress->gaps});
+    has_failed_request_ |= !response.ok();
+    if (response.ok()) offered = std::move(response->records);
+    if (aligns) align_leases(local_, progress->gaps, offered);
   }
-  if (progress->is_done) {
+  if (progress.ok()) {
     coverage_probe<"startup.database_rebuilt">();
     has_rebuilt_ = true;
     cluster::repairs_counter(environment.metrics, "page").increment();
     environment.logger.audited(Audited::repair, LogLevel::warn, "rebuilt the corrupt database");
-    return finish(absl::OkStatus());
+    co_return absl::OkStatus();
   }
-  if (progress->gaps.empty()) return parts_.executor.post([this, donor] { rebuild_database(donor, {}); });
-  if (std::exchange(first_gap_, progress->gaps.front().from) != progress->gaps.front().from) donor = 0;  // progress
-  const size_t donors = survey_.donors.size();
-  const auto is_lease = [](const backend::Gap& gap) { return gap.bucket == backend::Bucket::lease; };
-  if (donor >= (std::ranges::any_of(progress->gaps, is_lease) ? 2 * donors : donors)) {
-    const std::string obstacle = fmt::format("no reachable member has the lost records of the bucket \"{}\"",
-                                             backend::name(progress->gaps.front().bucket));
-    return should_ask_again() ? end_round(obstacle) : replace_database(obstacle);
-  }
-  const bool aligns = donor >= donors;
-  for (backend::Gap& gap : progress->gaps)
-    if (aligns && is_lease(gap)) gap.records_max = UINT64_MAX;
-  peers_.send({survey_.donors[donor % donors]}, {.kind = Kind::gaps, .gaps = progress->gaps},
-              [this, donor, aligns, gaps = progress->gaps](RepairPeers::Responses responses) {
-                has_failed_request_ |= !responses.front().ok();
-                auto records = std::move(responses.front()).value_or(cluster::RepairResponse()).records;
-                if (aligns) align_leases(local_, gaps, records);
-                rebuild_database(donor + 1, std::move(records));
-              });
+  // Only corruption and a lack of space are reasons to take another member's database.
+  const absl::Status error = progress.status();
+  if (absl::IsUnknown(error) || absl::IsPermissionDenied(error) || absl::IsUnavailable(error)) co_return error;
+  environment.logger.warn("can't rebuild the database", {{"error", message(error)}});
+  rebuild_.reset();
+  const bool lacks_space = absl::IsResourceExhausted(error);
+  if (lacks_space && local_.peer_urls.empty()) co_return error;
+  has_rebuilt_ = !lacks_space && (backend::is_corruption(error) || !absl::IsDataLoss(error));
+  next_rebuild_ = parts_.executor.now() + kRepairWarningInterval;
+  co_return co_await replace_database(std::string(message(error)));
 }
 
-void DataRepair::replace_database(const std::string& obstacle) {
-  fetch_database(std::max(local_.log.snapshot.index, Index(1)), obstacle, [this](const raft::Snapshot&) {
-    close_database();
-    has_replaced_ = true;
-    finish(fetcher_.replace_database());
-  });
+env::Async<DataRepair::Outcome> DataRepair::replace_database(std::string obstacle) {
+  const auto fetched = co_await fetch_database(std::max(local_.log.snapshot.index, Index(1)), std::move(obstacle));
+  if (const auto* const failure = std::get_if<Obstacle>(&fetched)) co_return *failure;
+  close_database();
+  has_replaced_ = true;
+  co_return fetcher_.replace_database();
 }
 
 // --- requests of other members ---
@@ -445,7 +406,7 @@ void DataRepair::respond(std::string_view bytes, UniqueFunction<void(absl::Statu
 }
 
 absl::StatusOr<cluster::RepairResponse> DataRepair::donate(const cluster::RepairRequest& request) {
-  if (!done_ || request.kind == Kind::open || request.kind == Kind::piece || mutant("repair.needs_intact_donor"))
+  if (!is_running_ || request.kind == Kind::open || request.kind == Kind::piece || mutant("repair.needs_intact_donor"))
     return absl::UnavailableError("this member is starting");
   if (request.cluster != local_.self.cluster_id) return error(EtcdError::cluster_id_mismatch);
   if (local_.removed.contains(request.member)) return error(EtcdError::member_not_found);

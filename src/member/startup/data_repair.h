@@ -6,7 +6,9 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
+#include <variant>
 
 #include "backend/database_file.h"
 #include "backend/lmdb/lmdb_engine.h"
@@ -41,43 +43,41 @@ class DataRepair {
   DataRepair(Parts parts, const cluster::MemberConfig& config);
 
   // Takes the next step against `error`, for which is_repairable() is true: it recovers the WAL, rebuilds the database,
-  // or fetches a whole one. `done` gets OK when the member should be opened again. It may wait for peers indefinitely.
+  // or fetches a whole one. Returns OK when the member should be opened again. It may wait for peers indefinitely.
   // Call it on the executor, and only if can_try(error).
-  void run(absl::Status error, UniqueFunction<void(absl::Status)> done);
+  env::Async<absl::Status> run(absl::Status error);
   // False if all steps against this error were taken already.
   bool can_try(const absl::Status& error) const;
   // True from a round that couldn't repair anything until a download begins or run() is called again. Any thread.
   bool is_waiting() const { return is_waiting_; }
 
-  // The end of the WAL as run() found it. Only on the executor.
-  wal::LogEnd log_end() const { return local_.summary.end; }
-
   // Handles an encoded RepairRequest while run() is in progress. Any thread; `done` runs on any thread.
   void respond(std::string_view request, UniqueFunction<void(absl::StatusOr<std::string>)> done);
 
  private:
+  struct Obstacle {
+    std::string text;
+  };
+  using Outcome = std::variant<absl::Status, Obstacle>;  // of a round: the result of run(), or why another is needed
+
   absl::StatusOr<cluster::RepairResponse> donate(const cluster::RepairRequest& request);
-  void begin_round();
-  void end_round(const std::string& obstacle);
+  absl::Status begin(absl::Status error);
+  env::Async<Outcome> run_round();
+  absl::Status report_or_give_up(std::string obstacle);
+  absl::Status give_up(std::string_view reason) const;
   void close_database();
-  void finish(absl::Status status);
-  void give_up(std::string_view reason);
   bool has_timed_out(env::Instant since) const;
   bool is_overdue() const { return has_timed_out(began_); }
   bool should_ask_again() const;
   std::vector<std::string> database_donors(Index needed) const;
-  void fetch_database(Index needed, const std::string& obstacle, UniqueFunction<void(raft::Snapshot)> fetched);
+  env::Async<std::variant<raft::Snapshot, Obstacle>> fetch_database(Index needed, std::string obstacle);
 
-  bool may_drop_torn_tail() const;
-  void drop_torn_tail();
-  void recover_log();
-  void complete_log(size_t target, uint64_t requests);
-  void on_log_incomplete();
-  absl::Status extend_log(const raft::HardState& state, std::span<const raft::Entry> entries);
+  env::Async<Outcome> recover_log();
+  env::Async<std::optional<absl::Status>> complete_log(size_t target);
   absl::Status write_log(const raft::Snapshot& base, std::span<const raft::Entry> entries);
 
-  void rebuild_database(size_t donor, std::vector<backend::StoredRecord> offered);
-  void replace_database(const std::string& obstacle);
+  env::Async<Outcome> rebuild_database();
+  env::Async<Outcome> replace_database(std::string obstacle);
 
   const Parts parts_;
   const cluster::MemberConfig& config_;
@@ -91,7 +91,7 @@ class DataRepair {
 
   // The current run().
   absl::Status error_;
-  UniqueFunction<void(absl::Status)> done_;
+  bool is_running_ = false;
   bool is_for_log_ = false;
   bool lacked_database_ = false;  // its volume may not be mounted yet
   env::Instant began_, next_warning_, next_download_, next_rebuild_;
@@ -108,7 +108,6 @@ class DataRepair {
   bool has_failed_request_ = false;  // in this round
   size_t fetched_bytes_ = 0;         // see Thresholds::fetched_entry_bytes()
   bool lacks_memory_ = false;        // to fetch further entries
-  bool is_contradicted_ = false;     // a target lacks LocalData::last_committed
   cluster::LogRecoveryPlan plan_;
   Index missing_;  // the lowest index at which a target is incomplete
 };

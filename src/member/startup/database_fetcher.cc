@@ -18,30 +18,29 @@
 
 namespace holdfast::startup {
 
-void DatabaseFetcher::fetch(std::string url, Index needed, Done done) {
+env::Async<absl::StatusOr<raft::Snapshot>> DatabaseFetcher::fetch(std::string url, Index needed) {
   url_ = std::move(url);
-  needed_ = needed;
-  done_ = std::move(done);
-  retries_left_ = 0;
-  send_request({.kind = cluster::RepairRequest::Kind::open, .index = needed}, &DatabaseFetcher::take_snapshot);
+  const absl::Status status = co_await download(needed);
+  download_ = {};
+  if (status.ok()) co_return snapshot_;
+  environment_.files.remove(download_path()).IgnoreError();
+  co_return status;
 }
 
-void DatabaseFetcher::send_request(cluster::RepairRequest request,
-                                   absl::Status (DatabaseFetcher::*take)(const cluster::RepairResponse&)) {
-  peers_.send({url_}, std::move(request), [this, take](const RepairPeers::Responses& responses) {
-    constexpr int kPieceRetries = 3;
-    const absl::StatusOr<cluster::RepairResponse>& response = responses.front();
-    retries_left_ = response.ok() ? kPieceRetries : retries_left_ - 1;
-    if (!response.ok()) return retries_left_ >= 0 ? request_piece() : finish(response.status());
-    if (const absl::Status status = (this->*take)(*response); !status.ok()) return finish(status);
-    download_.size < bytes_ ? request_piece() : finish(place_download());
-  });
-}
-
-void DatabaseFetcher::request_piece() {
-  send_request(
-      {.kind = cluster::RepairRequest::Kind::piece, .index = snapshot_.metadata.index, .offset = download_.size},
-      &DatabaseFetcher::take_piece);
+env::Async<absl::Status> DatabaseFetcher::download(Index needed) {
+  using Kind = cluster::RepairRequest::Kind;
+  constexpr int kPieceRetries = 3;
+  const auto opened = co_await peers_.send_to(url_, {.kind = Kind::open, .index = needed});
+  CO_RETURN_IF_ERROR(opened.status());
+  CO_RETURN_IF_ERROR(take_snapshot(*opened, needed));
+  for (int failures = 0; download_.size < bytes_;) {
+    const auto piece = co_await peers_.send_to(
+        url_, {.kind = Kind::piece, .index = snapshot_.metadata.index, .offset = download_.size});
+    failures = piece.ok() ? 0 : failures + 1;
+    if (failures > kPieceRetries) co_return piece.status();
+    if (piece.ok()) CO_RETURN_IF_ERROR(take_piece(*piece));
+  }
+  co_return place_download();
 }
 
 // Deletes the database that a repair has replaced, if its space is needed. Returns the bytes that are still lacking.
@@ -56,10 +55,10 @@ uint64_t DatabaseFetcher::make_space(uint64_t bytes) {
   return space.ok() ? bytes - std::min(bytes, space->available_bytes) : 0;
 }
 
-absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairResponse& response) {
+absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairResponse& response, Index needed) {
   auto snapshot = raft::decode_snapshot(response.snapshot);
   if (!snapshot.ok()) return snapshot.status();
-  if (snapshot->metadata.index < needed_) return absl::DataLossError("its database is too old");
+  if (snapshot->metadata.index < needed) return absl::DataLossError("its database is too old");
   snapshot_ = *std::move(snapshot);
   bytes_ = response.bytes;
   download_ = {.path = download_path(), .is_expected = true};
@@ -79,12 +78,6 @@ absl::Status DatabaseFetcher::take_piece(const cluster::RepairResponse& response
   return download_.status;
 }
 
-void DatabaseFetcher::finish(const absl::Status& status) {
-  download_ = {};
-  if (!status.ok()) environment_.files.remove(download_path()).IgnoreError();
-  std::exchange(done_, nullptr)(status.ok() ? absl::StatusOr<raft::Snapshot>(snapshot_) : status);
-}
-
 absl::Status DatabaseFetcher::place_download() {
   env::FileSystem& files = environment_.files;
   RETURN_IF_ERROR(download_.complete(files));
@@ -96,6 +89,8 @@ absl::Status DatabaseFetcher::place_download() {
   RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes_));
   if (datadir::consistent_index_of(**database).value_or(Index(0)) != snapshot_.metadata.index)
     return absl::DataLossError("its database doesn't match its snapshot");
+  if (peers_.is_other_history(datadir::lineage_of(**database)))
+    return absl::DataLossError("its database has another history");
   backend::remove_imports(files, config_.backend_path());
   const std::string path = config_.snap_dir() + "/" + wal::database_file_name(snapshot_.metadata.index);
   return env::rename_durably(files, download_path(), path);

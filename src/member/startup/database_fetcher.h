@@ -17,19 +17,15 @@ class DatabaseFetcher {
       : peers_(peers), environment_(environment), config_(config) {}
 
   // Makes one attempt to download and verify a database that has applied at least `needed`. One at a time.
-  using Done = UniqueFunction<void(absl::StatusOr<raft::Snapshot>)>;
-  void fetch(std::string url, Index needed, Done done);
+  env::Async<absl::StatusOr<raft::Snapshot>> fetch(std::string url, Index needed);
   // Makes the next open install the download in place of a corrupt database. The WAL must be intact, and keeps its
   // entries and its vote.
   absl::Status replace_database();
 
  private:
-  void send_request(cluster::RepairRequest request,
-                    absl::Status (DatabaseFetcher::*take)(const cluster::RepairResponse&));
-  void request_piece();
-  absl::Status take_snapshot(const cluster::RepairResponse& response);
+  env::Async<absl::Status> download(Index needed);
+  absl::Status take_snapshot(const cluster::RepairResponse& response, Index needed);
   absl::Status take_piece(const cluster::RepairResponse& response);
-  void finish(const absl::Status& status);
   absl::Status place_download();
   uint64_t make_space(uint64_t bytes);
   std::string download_path() const { return config_.snap_dir() + "/tmp0"; }
@@ -38,11 +34,8 @@ class DatabaseFetcher {
   const wal::WalEnvironment& environment_;
   const cluster::MemberConfig& config_;
   std::string url_;
-  Index needed_;
-  Done done_;
   raft::Snapshot snapshot_;
   uint64_t bytes_ = 0, imported_bytes_ = 0;  // of the download, and of its import
-  int retries_left_ = 0;                     // for the next piece
   consensus::SnapshotDownload download_;
 };
 

@@ -73,6 +73,20 @@ bool is_in_log(const raft::Entry& entry, const wal::SalvagedLog& log) {
   return end.term == entry.term && entry.index <= end.index;
 }
 
+membership::Lineage committed_lineage(env::FileSystem& files, const cluster::MemberConfig& config,
+                                      const LocalData& local) {
+  const auto database = backend::open_corrupt_lmdb_file(files, config.backend_path());
+  membership::Lineage lineage;
+  if (database.ok() && !local.has_diverged) lineage = datadir::lineage_of(**database);
+  if (local.summary.committed.index > lineage.end().index)
+    lineage = membership::Lineage::of_state({}, local.summary.committed);
+  if (local.log.end == wal::LogEnd::corrupt) return lineage;  // the last readable entries may have been overwritten
+  for (const auto& [id, entry] : local.log.fragments.entries)
+    if (entry.index > lineage.end().index && entry.index <= local.log.state.commit && is_in_log(entry, local.log))
+      lineage.add({entry.term, entry.index}, entry.data.view());
+  return lineage;
+}
+
 // A restored cluster's log begins with a snapshot in term 1. If its record were forgotten, a leader would send the log
 // from entry 1 to new members, without the restored data. Returns {} if the snapshot's file doesn't exist.
 absl::StatusOr<wal::SnapshotRecord> restored_snapshot(env::FileSystem& files, const std::string& directory) {
@@ -201,13 +215,9 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
                    .committed = {at.term, at.index},
                    .applied = at.index,
                    .voters = {at.conf_state.voters.begin(), at.conf_state.voters.end()}};
-  local.last_committed = local.summary.committed;
-  if (log.end != wal::LogEnd::corrupt)  // otherwise, the last readable entries may have been overwritten
-    for (const auto& [id, entry] : log.fragments.entries)
-      if (entry.index > at.index && entry.index <= log.state.commit && is_in_log(entry, log))
-        local.last_committed = {entry.term, entry.index};
   local.lacks_entries = datadir::has_marker(files, config, datadir::Marker::lacks_entries).value_or(true);
   local.has_diverged = datadir::has_diverged(files, config, self->node_id);
+  local.summary.lineage = committed_lineage(files, config, local);
   RETURN_IF_ERROR(find_peers(files, config, newest, local));
   return local;
 }
@@ -244,25 +254,24 @@ void align_leases(const LocalData& local, std::span<const backend::Gap> gaps,
   }
 }
 
-void RepairPeers::send(const std::vector<std::string>& urls, cluster::RepairRequest request,
-                       UniqueFunction<void(Responses)> done) {
-  if (urls.empty()) return executor_.post([done = std::move(done)]() mutable { done({}); });
-  struct Pending {
-    Responses responses;
-    size_t left;
-    UniqueFunction<void(Responses)> done;
-  };
-  // Shared by the callbacks.
-  const auto pending = std::make_shared<Pending>(Pending{Responses(urls.size()), urls.size(), std::move(done)});
+env::Pending<absl::StatusOr<cluster::RepairResponse>> RepairPeers::send_to(const std::string& url,
+                                                                           cluster::RepairRequest request) {
   request.cluster = local_.self.cluster_id;
   request.member = local_.self.node_id;
   const env::Duration timeout =
       request.kind == cluster::RepairRequest::Kind::summary ? survey_timeout_ : cluster::kRepairTimeout;
-  for (size_t i = 0; i < urls.size(); ++i)
-    cluster::send_repair_request(remote_, {urls[i], timeout, &executor_}, request, [pending, i](auto response) {
-      pending->responses[i] = std::move(response);
-      if (--pending->left == 0) pending->done(std::move(pending->responses));
-    });
+  env::Pending<absl::StatusOr<cluster::RepairResponse>> response;
+  cluster::send_repair_request(remote_, {url, timeout, &executor_}, request, response.callback());
+  return response;
+}
+
+env::Async<RepairPeers::Responses> RepairPeers::send(std::vector<std::string> urls, cluster::RepairRequest request) {
+  std::vector<env::Pending<absl::StatusOr<cluster::RepairResponse>>> pending;
+  pending.reserve(urls.size());
+  for (const std::string& url : urls) pending.push_back(send_to(url, request));
+  Responses responses;
+  for (auto& each : pending) responses.push_back(co_await each);
+  co_return responses;
 }
 
 void RepairPeers::add_status(Survey& survey, const std::string& url,
@@ -278,50 +287,45 @@ void RepairPeers::add_status(Survey& survey, const std::string& url,
     if (member.id != local_.self.node_id) learned_urls_.insert(member.peer_urls.begin(), member.peer_urls.end());
 }
 
-// A fetched database must reach this member's snapshot, but peers without a leader may not know that it is committed.
-// Only the donors are told, because removed members may have other entries with the same IDs.
-void RepairPeers::report_commit(Survey survey, UniqueFunction<void(Survey)> done) {
-  const wal::SalvagedLog& log = local_.log;
-  std::vector<std::string> lagging;
-  for (size_t i = 0; i < survey.logs.size(); ++i)
-    if (survey.logs[i].committed.index < log.snapshot.index) lagging.push_back(survey.donors[i]);
-  if (lagging.empty() || survey.has_leader || !log.corruption.ok() || log.end != wal::LogEnd::intact)
-    return done(std::move(survey));
-  send(lagging,
-       {.kind = cluster::RepairRequest::Kind::summary,
-        .term = log.state.term,
-        .committed = {log.snapshot.term, log.snapshot.index}},
-       [survey = std::move(survey), done = std::move(done)](const Responses&) mutable { done(std::move(survey)); });
-}
-
-void RepairPeers::survey(std::set<std::string> further_urls, UniqueFunction<void(Survey)> done) {
+env::Async<RepairPeers::Survey> RepairPeers::survey(std::set<std::string> further_urls) {
   learned_urls_.insert(local_.peer_urls.begin(), local_.peer_urls.end());
   further_urls.insert(learned_urls_.begin(), learned_urls_.end());
   const std::vector<std::string> urls(further_urls.begin(), further_urls.end());
-  send(
-      urls, {.kind = cluster::RepairRequest::Kind::summary},
-      [this, urls, done = std::move(done)](Responses responses) mutable {
-        Survey survey;
-        std::vector<std::vector<std::string>> machines;
-        for (size_t i = 0; i < urls.size(); ++i) {
-          machines.push_back({urls[i]});
-          if (!responses[i].ok()) {
-            survey.error.Update(absl::UnavailableError(fmt::format("{}: {}", urls[i], message(responses[i].status()))));
-            continue;
-          }
-          // After --force-new-cluster, the removed members have a different history under the same cluster ID.
-          cluster::LogSummary& log = responses[i]->summary;
-          if (log.member == local_.self.node_id || local_.removed.contains(log.member)) continue;
-          survey.logs.push_back(std::move(log));
-          survey.donors.push_back(urls[i]);
-        }
-        cluster::StatusSurvey{executor_, &remote_, survey_timeout_}.query(
-            std::move(machines),
-            [this, urls, survey = std::move(survey), done = std::move(done)](const auto& statuses) mutable {
-              for (size_t i = 0; i < urls.size(); ++i) add_status(survey, urls[i], statuses[i]);
-              report_commit(std::move(survey), std::move(done));
-            });
-      });
+  Responses responses = co_await send(urls, {.kind = cluster::RepairRequest::Kind::summary});
+  Survey survey;
+  std::vector<std::vector<std::string>> machines;
+  for (size_t i = 0; i < urls.size(); ++i) {
+    if (responses[i].ok() && !local_.removed.contains(responses[i]->summary.member) &&
+        is_other_history(responses[i]->summary.lineage)) {
+      survey.has_other_history = true;
+      continue;
+    }
+    machines.push_back({urls[i]});
+    if (!responses[i].ok()) {
+      survey.error.Update(absl::UnavailableError(fmt::format("{}: {}", urls[i], message(responses[i].status()))));
+      continue;
+    }
+    // After --force-new-cluster, the removed members have a different history under the same cluster ID.
+    cluster::LogSummary& log = responses[i]->summary;
+    if (log.member == local_.self.node_id || local_.removed.contains(log.member)) continue;
+    survey.logs.push_back(std::move(log));
+    survey.donors.push_back(urls[i]);
+  }
+  const auto statuses = co_await env::call<cluster::StatusSurvey::Responses>(
+      &cluster::StatusSurvey::query, cluster::StatusSurvey{executor_, &remote_, survey_timeout_}, machines);
+  for (size_t i = 0; i < machines.size(); ++i) add_status(survey, machines[i].front(), statuses[i]);
+
+  // A fetched database must reach this member's snapshot, but peers without a leader may not know that it is committed.
+  // Only the donors are told, because removed members may have other entries with the same IDs.
+  const wal::SalvagedLog& log = local_.log;
+  if (survey.has_leader || !log.corruption.ok() || log.end != wal::LogEnd::intact) co_return survey;
+  std::vector<std::string> lagging;
+  for (size_t i = 0; i < survey.logs.size(); ++i)
+    if (survey.logs[i].committed.index < log.snapshot.index) lagging.push_back(survey.donors[i]);
+  co_await send(std::move(lagging), {.kind = cluster::RepairRequest::Kind::summary,
+                                     .term = log.state.term,
+                                     .committed = {log.snapshot.term, log.snapshot.index}});
+  co_return survey;
 }
 
 }  // namespace holdfast::startup

@@ -7,10 +7,10 @@
 #include <string>
 #include <vector>
 
-#include "base/task.h"
 #include "cluster/member_config.h"
 #include "cluster/remote_cluster.h"
 #include "cluster/repair_messages.h"
+#include "env/async.h"
 
 namespace holdfast::startup {
 
@@ -19,7 +19,6 @@ struct LocalData {
   wal::SalvagedLog log;
   raft::Snapshot applied = {};  // describes the database's state; empty if that can't be read
   cluster::LogSummary summary = {};
-  raft::EntryId last_committed = {};        // the newest readable entry that is known to be committed
   std::vector<std::string> peer_urls = {};  // empty if the member is alone, and with --force-new-cluster
   std::vector<std::string> own_urls = {};   // as the cluster stores them
   std::set<MemberId> removed = {};
@@ -39,7 +38,7 @@ std::set<std::string> urls_of_others(const membership::InitialCluster& list, con
 void align_leases(const LocalData& local, std::span<const backend::Gap> gaps,
                   std::vector<backend::StoredRecord>& records);
 
-// Use it on `executor`, where all callbacks run, never inside the call.
+// Use it on `executor`.
 class RepairPeers {
  public:
   // `local` must outlive this object, and may change between requests.
@@ -52,20 +51,25 @@ class RepairPeers {
     std::vector<std::string> donors;       // the URLs of the members in `logs`
     std::map<std::string, Index> running;  // the URLs of members that can send a snapshot, with their applied indexes
     bool has_leader = false;
-    size_t etcd_urls = 0;    // of etcd members, which can't report their logs
-    std::string removed_by;  // the URL of a member that has removed this one
-    absl::Status error;      // of the first URL that failed
+    bool has_other_history = false;  // some members are left out, because their lineage diverges
+    size_t etcd_urls = 0;            // of etcd members, which can't report their logs
+    std::string removed_by;          // the URL of a member that has removed this one
+    absl::Status error;              // of the first URL that failed
   };
   // Asks all known peers, and the members at `further_urls`, for their state.
-  void survey(std::set<std::string> further_urls, UniqueFunction<void(Survey)> done);
+  env::Async<Survey> survey(std::set<std::string> further_urls);
+
+  bool is_other_history(const membership::Lineage& lineage) const {
+    return lineage.diverges_from(local_.summary.lineage);
+  }
 
   // Sends `request` to all `urls` concurrently, and returns the responses in the same order.
   using Responses = std::vector<absl::StatusOr<cluster::RepairResponse>>;
-  void send(const std::vector<std::string>& urls, cluster::RepairRequest request, UniqueFunction<void(Responses)> done);
+  env::Async<Responses> send(std::vector<std::string> urls, cluster::RepairRequest request);
+  env::Pending<absl::StatusOr<cluster::RepairResponse>> send_to(const std::string& url, cluster::RepairRequest request);
 
  private:
   void add_status(Survey& survey, const std::string& url, const absl::StatusOr<cluster::MemberStatus>& status);
-  void report_commit(Survey survey, UniqueFunction<void(Survey)> done);
 
   env::Executor& executor_;
   cluster::RemoteCluster& remote_;

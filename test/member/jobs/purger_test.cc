@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "fmt/format.h"
 #include "gtest/gtest.h"
 #include "sim/sim_disk.h"
 #include "test/manual_executor.h"
@@ -37,6 +38,21 @@ struct PurgerTest : ::testing::Test {
   NullLogger log;
   std::optional<Purger> purger;
 };
+
+TEST_F(PurgerTest, KeepsOnlyTheNeededSegmentsUntilTheSpaceAlarmCanEnd) {
+  for (int i = 1; i <= 4; ++i) put(fmt::format("/wal/{0:016x}-{0:016x}.wal", i));
+  disk.set_faults({.capacity_bytes = 1'000'000});
+  ASSERT_TRUE(env::replace_file(disk, "/other", std::string(925'000, 'x')).ok());
+  std::vector<consensus::RetentionRequest> needs = {{Index(2)}};
+  purger.emplace(executor, disk, process, log,
+                 Purger::Options{"/wal", "/snap", 5, 5, 1000, [&] { return needs; }, [] { return 0; }});
+  purger->start();
+  executor.run();
+  EXPECT_EQ(disk.list("/wal")->size(), 3U);
+  needs.clear();
+  pass(std::chrono::seconds(5));
+  EXPECT_EQ(disk.list("/wal")->size(), 1U);
+}
 
 // DIR-04
 TEST_F(PurgerTest, KeepsTheNewest) {

@@ -37,8 +37,12 @@ class SpaceMonitorTest : public testing::Test {
   static constexpr int64_t kQuota = 1'000'000;
 
   void start(bool like_etcd = false) {
+    config_.space_check_interval = seconds(1);
+    config_.quota_backend_bytes = kQuota;
+    config_.quota_like_etcd = like_etcd;
     monitor_ = std::make_unique<SpaceMonitor>(
-        SpaceMonitor::Parts{.executor = w_.world.background,
+        SpaceMonitor::Parts{.config = config_,
+                            .executor = w_.world.background,
                             .proposer = w_.proposer,
                             .member = w_.member,
                             .step_down =
@@ -58,8 +62,7 @@ class SpaceMonitorTest : public testing::Test {
                                 },
                             .publish = [this](bool, bool stops_puts) { stops_puts_ = stops_puts; },
                             .metrics = w_.metrics,
-                            .log = w_.log},
-        SpaceMonitor::Options{seconds(1), kQuota, like_etcd, {"data"}});
+                            .log = w_.log});
     monitor_->start();
     w_.world.pass(seconds(1));
   }
@@ -81,6 +84,7 @@ class SpaceMonitorTest : public testing::Test {
   bool stops_puts_ = false;
   cluster::MemberStatuses others_;
   std::vector<cluster::StepDownReason> step_downs_;  // this member leads again at once
+  cluster::MemberConfig config_;
   std::unique_ptr<SpaceMonitor> monitor_;
 };
 

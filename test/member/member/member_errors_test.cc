@@ -241,22 +241,6 @@ TEST(MemberErrors, FullDiskOnlyPostponesASnapshot) {
   EXPECT_GT(wal::newest_snapshot_file(world.disk, world.config.snap_dir()), Index(0));
 }
 
-// The proposer doesn't check the quota, like a member whose own database still has free space.
-TEST(MemberErrors, EntryAboveTheQuotaRaisesTheAlarmBeforeTheResponse) {
-  MemberWorld world(1);
-  world.config.quota_backend_bytes = 2000;
-  world.boot();
-  etcdserverpb::PutRequest request;
-  request.set_key("k");
-  request.set_value(std::string(3000, 'v'));
-  std::optional<absl::Status> status;
-  world.member->proposer().propose(world.context(), api::Command::put, request.SerializeAsString(),
-                                   [&](std::unique_ptr<apply::Result> result) { status = result->status; });
-  ASSERT_TRUE(world.run_until([&] { return status.has_value(); }));
-  EXPECT_EQ(status, absl::OkStatus());  // it is stored (PUT-14)
-  EXPECT_EQ(world.member->info().alarms().size(), 1u);
-}
-
 TEST(MemberErrors, CorruptBackendOrUnusableKeyIsRefusedAtTheStart) {
   MemberWorld world(1);
   world.boot();

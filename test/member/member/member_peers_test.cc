@@ -1,9 +1,11 @@
 // Tests a member whose two peers are played by the test: which messages it sends, and what happens without their
 // responses.
 #include <algorithm>
+#include <deque>
 #include <set>
 #include <vector>
 
+#include "api/failover.h"
 #include "api/raft_request.h"
 #include "datadir/bootstrap.h"
 #include "membership/cluster.h"
@@ -148,6 +150,98 @@ class MemberPeers : public testing::Test {
   std::optional<MemberWorld> world;
   std::optional<Phantoms> phantoms;
 };
+
+// A follower whose leader falls silent (docs/failover.md).
+class MemberFailover : public MemberPeers {
+ protected:
+  using Outcome = std::optional<absl::Status>;
+
+  MemberFailover() {
+    prepare(1);
+    phantoms->silent = true;
+    world->start();
+    follow_for(milliseconds(500));
+  }
+  consensus::CallContext context(env::Instant refuse_at) {
+    consensus::CallContext context = world->context();
+    context.client = &client_;
+    context.refuse_at = refuse_at;
+    return context;
+  }
+  const Outcome& write(env::Instant refuse_at) {
+    Outcome& outcome = outcomes_.emplace_back();
+    world->member->proposer().propose(context(refuse_at), api::Command::put, "\x0a\x01k",
+                                      [&outcome](std::unique_ptr<apply::Result> result) { outcome = result->status; });
+    return outcome;
+  }
+  const Outcome& read(env::Instant refuse_at) {
+    Outcome& outcome = outcomes_.emplace_back();
+    world->member->proposer().wait_read(context(refuse_at),
+                                        [&outcome](absl::Status status) { outcome = std::move(status); });
+    return outcome;
+  }
+  size_t forwarded_writes() const {
+    size_t count = 0;
+    for (const Message& message : phantoms->sent)
+      for (const raft::Entry& entry : message.entries) count += api::begins_with(entry.data.view(), api::Command::put);
+    return count;
+  }
+  env::Instant now() const { return world->clock.now(); }
+
+ private:
+  limits::OwnRequest client_;  // any object but kOwnRequest stands for a client
+  std::deque<Outcome> outcomes_;
+};
+
+TEST_F(MemberFailover, RefusedWritesNeverReachALeader) {
+  world->run_for(milliseconds(700));
+  ASSERT_TRUE(world->member->info().leader()) << "the test needs a leader that is silent, but not yet forgotten";
+  const Outcome &early_write = write(now()), &early_read = read(now());
+  const Outcome &later_write = write(now() + std::chrono::seconds(5)), &patient_write = write(consensus::kNoDeadline);
+  world->run_for(std::chrono::seconds(4));
+  EXPECT_EQ(early_write, api::try_elsewhere());
+  EXPECT_EQ(early_read, api::try_elsewhere());
+  EXPECT_EQ(later_write, std::nullopt);
+  world->run_for(std::chrono::seconds(2));
+  EXPECT_EQ(later_write, api::try_elsewhere());
+  EXPECT_EQ(patient_write, std::nullopt);
+  world->run_for(std::chrono::seconds(2));
+  EXPECT_EQ(patient_write, api::try_elsewhere());
+  follow_for(std::chrono::seconds(1));
+  EXPECT_FALSE(world->member->info().is_cut_off());
+  EXPECT_EQ(forwarded_writes(), 0u);
+}
+
+TEST_F(MemberFailover, AWriteThatMayHaveArrivedTimesOut) {
+  const Outcome& outcome = write(now());
+  ASSERT_TRUE(world->run_until([&] { return outcome.has_value(); }));
+  EXPECT_TRUE(world->member->info().is_cut_off());
+  EXPECT_EQ(forwarded_writes(), 1u);
+  EXPECT_EQ(outcome, error(EtcdError::timeout));
+}
+
+TEST_F(MemberFailover, AnOrdinaryElectionRefusesNothing) {
+  world->run_for(milliseconds(700));
+  const Outcome& outcome = write(now());
+  phantoms->silent = false;
+  ASSERT_TRUE(world->run_until([&] { return outcome.has_value(); }));
+  EXPECT_EQ(outcome, absl::OkStatus());
+}
+
+// clientv3 gives up after 100 attempts. With one endpoint, it pauses for 25 ms before each.
+TEST_F(MemberFailover, AClientWithOneEndpointKeepsTryingUntilItsDeadline) {
+  world->run_for(std::chrono::seconds(1));
+  for (const int seconds : {1, 5, 60}) {
+    const env::Instant deadline = now() + std::chrono::seconds(seconds);
+    int attempts = 0;
+    for (; now() < deadline; world->run_for(milliseconds(25)), ++attempts) {
+      const Outcome& outcome = write(api::refusal_time(now(), deadline));
+      ASSERT_TRUE(world->run_until([&] { return outcome.has_value(); }));
+      EXPECT_EQ(outcome, api::try_elsewhere());
+    }
+    EXPECT_LE(attempts, 100) << seconds;
+  }
+}
 
 // It queries the others for their versions ten times a second.
 TEST_F(MemberPeers, MemberThatStartsFirstLogsFewWarnings) {

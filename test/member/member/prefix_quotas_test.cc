@@ -12,10 +12,10 @@ namespace pb = etcdserverpb;
 
 class Prefixes : public testing::Test {
  protected:
-  void boot(const std::string& text) {
+  void boot(const std::string& text, uint64_t segment_bytes = 4 << 20) {
     w.config.first_prefix_rules = file = text;
     w.config.read_prefix_rules = [this] { return file; };
-    w.config.wal_segment_bytes = 4 << 20;
+    w.config.wal_segment_bytes = segment_bytes;
     w.boot();
   }
   // `bytes` is what the revision counts.
@@ -27,7 +27,10 @@ class Prefixes : public testing::Test {
   }
   void send(api::Command command, const google::protobuf::Message& request, char mark = '+') {
     w.member->proposer().propose(w.context(), command, request.SerializeAsString(), [this, mark](auto result) {
-      responses += result->status.ok() ? mark : limits::is_quota_refusal(result->status) ? '-' : '?';
+      responses += result->status.ok()                                ? mark
+                   : limits::is_quota_refusal(result->status)         ? '-'
+                   : is(result->status, EtcdError::too_many_requests) ? '~'
+                                                                      : '?';
     });
   }
   void put(const std::string& key, size_t bytes, int count = 1, char mark = '+') {
@@ -37,6 +40,12 @@ class Prefixes : public testing::Test {
     pb::CompactionRequest compaction;
     compaction.set_revision(w.member->info().store()->current_revision().value);
     send(api::Command::compaction, compaction);
+  }
+  void delete_all() {
+    pb::DeleteRangeRequest all;
+    all.set_key(std::string(1, '\0'));
+    all.set_range_end(all.key());
+    send(api::Command::delete_range, all);
   }
   void compact_slowly() {
     w.config.paces_compaction = false;
@@ -67,15 +76,139 @@ TEST_F(Prefixes, AFullIndexRefusesNewKeysThenUpdatesThenExemptKeys) {
       w.run_for(50ms);
     }
     responses.clear();
-    return w.member->prefix_quotas().index_room().percent();
+    return w.member->prefix_quotas().index_usage().percent();
   };
   put("old", 100);
-  EXPECT_EQ(fill("/"), 90u);
+  EXPECT_EQ(fill("/"), 89);
   put("old", 100);
   EXPECT_EQ(outcomes(), "+");
-  EXPECT_EQ(fill("/registry/leases/kube-system/"), 112u);
+  EXPECT_EQ(fill("/registry/leases/kube-system/"), 112);
   put("old", 100);
   EXPECT_EQ(outcomes(), "-");
+}
+
+TEST_F(Prefixes, CompactingAfterEachPutMakesNoRoomForNewKeys) {
+  w.config.limits.index_memory.value = 1 << 20;
+  boot("");
+  for (int i = 0; i < 100; ++i) {
+    put(std::string(10'000, 'k') + std::to_string(i), 10'100);
+    w.run_for(50ms);
+    compact();
+    w.run_for(1s);
+  }
+  EXPECT_TRUE(responses.contains('-'));
+  EXPECT_LE(w.member->prefix_quotas().index_usage().percent(), 90);
+}
+
+TEST_F(Prefixes, TheHistoryOfExemptKeysIsBoundedAndKubernetesCanStillCompact) {
+  w.config.limits.index_memory.value = 100'000;
+  boot("");
+  for (int round = 0; round < 100 && !responses.contains('-'); ++round) {
+    put("/registry/leases/kube-system/scheduler", 200, 100);
+    w.run_for(500ms);
+  }
+  EXPECT_TRUE(outcomes().contains('-'));
+  put("compact_rev_key", 100, 2);
+  EXPECT_EQ(outcomes(), "++");
+  compact();
+  put("/registry/leases/kube-system/scheduler", 200);
+  EXPECT_EQ(outcomes(), "++");
+}
+
+TEST_F(Prefixes, TombstonesDontStopKubernetesLeaders) {
+  w.config.limits.index_memory.value = 100'000;
+  boot("");
+  for (int number = 0; number < 5000 && !responses.contains('-'); w.run_for(100ms))
+    for (int i = 0; i < 20; ++i) put(std::to_string(++number), 100);
+  delete_all();
+  outcomes();
+  ASSERT_GT(w.member->prefix_quotas().index_usage().percent(), 125);
+  put("/registry/leases/kube-system/scheduler", 200, 3);
+  put("other", 100);
+  EXPECT_EQ(outcomes(), "+++-");
+}
+
+TEST_F(Prefixes, AnEmptiedIndexAcceptsTransactionsAgain) {
+  w.config.limits.index_memory.value = 1 << 20;
+  boot("");
+  int number = 0;
+  const auto add_keys = [&] {
+    pb::TxnRequest txn;
+    for (int i = 0; i < 5; ++i)
+      txn.add_success()->mutable_request_put()->set_key(std::string(1000, 'k') + std::to_string(++number));
+    send(api::Command::txn, txn);
+    w.run_for(50ms);
+  };
+  while (!responses.ends_with('-')) add_keys();
+  delete_all();
+  outcomes();
+  compact();
+  outcomes();
+  for (int i = 0; i < 3; ++i) add_keys();
+  EXPECT_EQ(outcomes(), "+++");
+}
+
+TEST_F(Prefixes, HistoryForASlowWatcherFillsNeitherTheIndexNorTheDatabase) {
+  w.config.limits.index_memory.value = 1 << 20;
+  w.config.quota_backend_bytes = 8'000'000;
+  boot("");
+  const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
+  w.member->info().store()->retain(watcher);
+  for (const size_t bytes : {2100, 20'000})
+    for (int round = 0; round < 30; ++round) {
+      for (int i = 0; i < 20; ++i) put(std::to_string((round * 20) + i) + std::string(2000, 'k'), bytes);
+      w.run_for(500ms);
+      delete_all();
+      w.run_for(500ms);
+      compact();
+      EXPECT_LT(w.member->prefix_quotas().index_usage().percent(), 60);
+      EXPECT_LT(w.member->info().quota_size(), 5'000'000);
+    }
+  EXPECT_EQ(outcomes().find_first_not_of('+'), std::string::npos);
+}
+
+TEST_F(Prefixes, AFullDatabaseWaitsForACompactionBeforeItRaisesTheAlarm) {  // GEN-15, PUT-15, MNT-02, TRP-01, PUT-01
+  compact_slowly();
+  w.config.quota_backend_bytes = 3'000'000;
+  boot("");
+  put("k", 100'000, 20);
+  outcomes();
+  compact();
+  outcomes();
+  put("large", 1'200'000);
+  EXPECT_EQ(outcomes(), "+");
+  put("larger", 1'000'000);
+  outcomes();
+  EXPECT_TRUE(w.member->info().alarms().empty());
+  w.member->proposer().propose(w.context(), api::Command::put, put_of("last", 1'000'000).SerializeAsString(),
+                               [this](auto result) {
+                                 EXPECT_TRUE(is(result->status, EtcdError::no_space));
+                                 responses = w.member->info().lacks_space() ? "alarm" : "no alarm";
+                               });
+  EXPECT_EQ(in_order(), "alarm");
+}
+
+TEST_F(Prefixes, AScarceLogKeepsSpaceForDeletes) {
+  boot("", 8 << 20);
+  w.disk.set_faults({.capacity_bytes = w.disk.used_bytes()});
+  put("k", 100);
+  outcomes();
+  for (int i = 0; i < 70; ++i, w.run_for(100ms)) put("k", 300'000);
+  const std::string puts = outcomes();
+  EXPECT_TRUE(puts.starts_with('+') && puts.ends_with('?')) << puts;
+  pb::TxnRequest erase;
+  erase.add_success()->mutable_request_delete_range()->set_key(std::string(5000, 'k'));
+  send(api::Command::txn, erase);
+  delete_all();
+  EXPECT_EQ(outcomes(), "++");
+}
+
+TEST_F(Prefixes, TheWalOfLargeWritesDoesntFillASmallDisk) {
+  w.disk.set_faults({.capacity_bytes = 24 << 20});
+  w.config.snapshot_count = 10'000;
+  boot("", 1 << 20);
+  for (int i = 0; i < 150; ++i, w.run_for(1s)) put("k", 200'000), compact();
+  EXPECT_EQ(outcomes(), std::string(300, '+'));
 }
 
 TEST_F(Prefixes, WritesInFlightDoNotOverfillTheIndex) {
@@ -88,7 +221,7 @@ TEST_F(Prefixes, WritesInFlightDoNotOverfillTheIndex) {
   }
   const std::string all = outcomes();
   EXPECT_TRUE(all.starts_with('+') && all.ends_with('-')) << all;
-  EXPECT_NEAR(w.member->prefix_quotas().index_room().percent(), 90, 5);
+  EXPECT_NEAR(w.member->prefix_quotas().index_usage().percent(), 90, 5);
 }
 
 TEST_F(Prefixes, OneTransactionCannotOverfillTheIndex) {
@@ -174,7 +307,6 @@ TEST_F(Prefixes, ALongEarlierCompactionCausesNoRefusal) {
   outcomes();
   put("/t/k", 1000);
   EXPECT_EQ(outcomes(), "+");
-  EXPECT_TRUE(w.member->info().store()->is_compacting()) << "the last one keeps its pauses";
 }
 
 TEST_F(Prefixes, AWriteThatCannotFitDoesNotExpediteACompaction) {
@@ -200,12 +332,12 @@ TEST_F(Prefixes, FrequentCompactionsThatAreBlockedDontPostponeARefusal) {
   put("/t/new", 1000);
   for (int i = 0; i < 25; ++i, w.run_for(200ms)) {
     if (i == 5) {
-      EXPECT_EQ(std::ranges::count(responses, '-'), 0);
+      EXPECT_EQ(std::ranges::count(responses, '~'), 0);
     }
     put("/other", 100);
     compact();
   }
-  EXPECT_EQ(std::ranges::count(responses, '-'), 1);
+  EXPECT_EQ(std::ranges::count(responses, '~'), 1);
 }
 
 TEST_F(Prefixes, ADefragmentationDoesNotCopyWhatAWatcherRetains) {
@@ -258,6 +390,15 @@ TEST_F(Prefixes, AFullPrefixRefusesGrowthThenUpdatesThenDeletions) {
   }
 }
 
+TEST_F(Prefixes, AFullPrefixKeepsKubernetesLeadersUnderAnyRoot) {
+  boot("/shop/ limit=100kB");
+  put("/shop/namespaces/kube-system", 500);
+  put("/shop/configmaps/a/b", 20'000, 10);
+  EXPECT_TRUE(outcomes().ends_with('-'));
+  put("/shop/leases/kube-system/scheduler", 500, 300);
+  EXPECT_EQ(outcomes(), std::string(300, '+'));
+}
+
 TEST_F(Prefixes, APrefixThatWasTooLargeBeforeItsRuleHasHeadroom) {
   boot("");
   put("/large", 90'000);
@@ -283,19 +424,22 @@ TEST_F(Prefixes, AFullDatabaseLosesOldHistoryOnlyUnderKubernetes) {
   w.config.quota_backend_bytes = 6'000'000;
   w.config.space_check_interval = 200ms;
   boot("");
-  const consensus::MemberInfo& member = w.member->info();
+  const auto store = [&] { return w.member->info().store(); };
   const auto fill = [&] {
-    for (; !member.lacks_space(); w.run_for(100ms)) put("k", 200'000);
+    for (; !w.member->info().lacks_space(); w.run_for(100ms)) put("k", 200'000);
     w.run_for(30s);
   };
   fill();
-  EXPECT_EQ(member.store()->compacted_revision(), Revision(-1));
+  EXPECT_EQ(store()->compacted_revision(), Revision(-1));
   compact();
   outcomes();
-  put("compact_rev_key", 100);
+  put("/any/prefix/namespaces/kube-system", 200);
+  outcomes();
+  w.crash();
+  w.boot();
   fill();
-  EXPECT_FALSE(member.lacks_space());
-  EXPECT_GT(member.store()->current_revision().value - member.store()->compacted_revision().value, 10);
+  EXPECT_FALSE(w.member->info().lacks_space());
+  EXPECT_GT(store()->current_revision().value - store()->compacted_revision().value, 10);
 }
 
 TEST_F(Prefixes, LiveDataOfKubernetesLeavesRoomForUpdates) {

@@ -32,7 +32,8 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
                                      .process = process,
                                      .log = log},
                    config, std::move(unusable), std::move(owner));
-    finder->find([this](absl::StatusOr<cluster::ClusterOrigin> found) { origin = *std::move(found); });
+    workflow.emplace().start(
+        env::deliver(finder->find(), [this](ClusterFinder::Result found) { origin = *std::move(found); }));
     executor.run();
   }
   void run_rounds(int rounds = 44) {
@@ -74,6 +75,7 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
   NullLogger log;
   cluster::MemberConfig config;
   std::optional<AutoFinder> finder;
+  std::optional<env::Workflow> workflow;
   std::optional<cluster::ClusterOrigin> origin;
 
  private:

@@ -36,11 +36,12 @@ struct ClusterFinderTest : ::testing::Test {
   }
   void find() {
     origin.reset();
+    workflow.emplace();
     finder.emplace(
         ClusterFinder::Parts{
             .executor = executor, .remote = &remote, .names = names, .discovery = discovery, .log = log},
         config);
-    finder->find([this](absl::StatusOr<cluster::ClusterOrigin> found) { origin = std::move(found); });
+    workflow->start(env::deliver(finder->find(), [this](ClusterFinder::Result found) { origin = std::move(found); }));
     executor.run();
   }
   // "founded", "joined", or why not.
@@ -81,6 +82,7 @@ struct ClusterFinderTest : ::testing::Test {
   Discovery* discovery = nullptr;
   cluster::MemberConfig config;
   std::optional<ClusterFinder> finder;
+  std::optional<env::Workflow> workflow;
   std::optional<absl::StatusOr<cluster::ClusterOrigin>> origin;
 };
 
