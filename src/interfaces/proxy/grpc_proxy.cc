@@ -11,6 +11,7 @@
 #include "json/reader.h"
 #include "proxy/forwarder.h"
 #include "proxy/keep_alive_proxy.h"
+#include "proxy/monitored_transport.h"
 #include "proxy/status_pages.h"
 #include "proxy/watch_proxy.h"
 #include "rpc/grpc_metrics.h"
@@ -54,7 +55,8 @@ struct GrpcProxy::Services {
   Services(const Parts& parts, const Options& options)
       : call_metrics(parts.metrics, rpc::Histograms::off),
         server(options.server, &call_metrics),
-        transport(parts.thread, options.cluster, options.credentials, grpc::kProxiedField),
+        network(parts.thread, options.cluster, options.credentials, grpc::kProxiedField),
+        transport(network, parts.log),
         client(transport, options.cluster),
         upstream{
             client, parts.metrics, parts.log, logins, options.key_prefix, options.log_messages, options.credentials},
@@ -68,7 +70,8 @@ struct GrpcProxy::Services {
 
   rpc::GrpcMetrics call_metrics;
   grpc::GrpcServer server;
-  client::NetworkTransport transport;
+  client::NetworkTransport network;
+  MonitoredTransport transport;
   client::AsyncClient client;
   Logins logins;
   const Upstream upstream;

@@ -1,15 +1,14 @@
 #include "proxy/tcp_proxy.h"
 
-#include <array>
 #include <memory>
 #include <set>
 #include <utility>
 
 #include "base/errors.h"
-#include "boost/asio/buffer.hpp"
-#include "boost/asio/write.hpp"
 #include "fmt/format.h"
 #include "net/dial.h"
+#include "net/socket_relay.h"
+#include "net/tcp_keepalive.h"
 
 namespace holdfast::proxy {
 
@@ -85,11 +84,9 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   }
 
  private:
-  using Buffer = std::array<char, 64 * 1024>;
   struct Direction {
     net::StreamSocket& from;
     net::StreamSocket& to;
-    Buffer buffer;
   };
 
   const ProxyEndpoint& endpoint(int index) const { return proxy_.balancer_.endpoints()[static_cast<size_t>(index)]; }
@@ -115,27 +112,30 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   }
 
   void forward() {
-    error_code ignored;
-    for (net::StreamSocket* socket : {&client_, &server_}) socket->set_option(tcp::no_delay(true), ignored);
-    for (Direction* direction : {&up_, &down_}) {
-      direction->from.set_option(asio::socket_base::keep_alive(true), ignored);
-      copy(*direction);
+    net::enable_keepalive(client_.native_handle(), net::kKeepaliveIdleTime);
+    for (const Direction* direction : {&up_, &down_}) {
+      error_code ignored;
+      direction->from.set_option(tcp::no_delay(true), ignored);
+      direction->from.non_blocking(true, ignored);
+      copy_when(direction->from, net::StreamSocket::wait_read, *direction);
     }
   }
 
-  void copy(Direction& d) {
-    d.from.async_read_some(
-        asio::buffer(d.buffer), [self = shared_from_this(), &d](const error_code& error, size_t size) {
-          if (error) return self->end(d, error);
-          asio::async_write(d.to, asio::buffer(d.buffer, size), [self, &d](const error_code& error, size_t) {
-            if (error) return self->end(d, error);
-            self->copy(d);
-          });
-        });
+  void copy_when(net::StreamSocket& socket, net::StreamSocket::wait_type event, const Direction& d) {
+    socket.async_wait(event, [self = shared_from_this(), &d](const error_code& error) {
+      error ? self->end(d, error) : self->copy(d);
+    });
+  }
+
+  void copy(const Direction& d) {
+    const net::Relayed relayed = net::relay_some(d.from, d.to, proxy_.buffer_);
+    if (relayed.error) return end(d, relayed.error);
+    if (relayed.is_target_full) return copy_when(d.to, net::StreamSocket::wait_write, d);
+    copy_when(d.from, net::StreamSocket::wait_read, d);
   }
 
   // A peer that only closes its sending side still gets the other side's bytes.
-  void end(Direction& d, const error_code& error) {
+  void end(const Direction& d, const error_code& error) {
     error_code ignored;
     if (error == asio::error::eof) {
       d.to.shutdown(net::StreamSocket::shutdown_send, ignored);
@@ -149,8 +149,8 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   std::set<int> tried_;
   net::StreamSocket client_;
   net::StreamSocket server_;
-  Direction up_{client_, server_, {}};
-  Direction down_{server_, client_, {}};
+  const Direction up_{client_, server_};
+  const Direction down_{server_, client_};
 };
 
 // --- TcpProxy ---

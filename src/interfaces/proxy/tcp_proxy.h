@@ -3,6 +3,7 @@
 // the endpoint by priority and weight.
 #pragma once
 
+#include <array>
 #include <chrono>
 #include <cstdint>
 #include <string>
@@ -47,7 +48,7 @@ class EndpointBalancer {
   size_t turn_ = 0;
 };
 
-// Runs on the thread that runs `io`. Each connection has two buffers of 64 KiB. An endpoint that can't be reached gets
+// Runs on the thread that runs `io`. Connections have no buffers of their own. An endpoint that can't be reached gets
 // no connections until a later attempt to connect succeeds, unless all others have failed too.
 class TcpProxy {
  public:
@@ -74,6 +75,7 @@ class TcpProxy {
   EndpointBalancer balancer_;
   boost::asio::steady_timer retry_timer_;
   boost::asio::steady_timer accept_timer_;
+  std::array<char, 64 * 1024> buffer_{};  // holds nothing between two handlers
 };
 
 }  // namespace holdfast::proxy

@@ -213,7 +213,7 @@ void WatchProxy::Watch::on_progress(const pb::ResponseHeader& header, Progress k
 
 void WatchProxy::Watch::on_end(const absl::Status& status, const pb::WatchResponse& last) {
   Session& session = session_;
-  if (!created_ && !last.canceled()) return session.fail(status);
+  if ((!created_ && !last.canceled()) || absl::IsDataLoss(status)) return session.fail(status);
   // The watcher couldn't be created again, for example because its token has expired. After UNAVAILABLE, clients log in
   // and continue, as they do when their own connection breaks.
   if (created_ && last.compact_revision() == 0 && !is_revocation(last))

@@ -110,6 +110,35 @@ TEST_F(TcpProxyTest, ForwardsBothDirectionsUntilBothHaveEnded) {
   responding.join();
 }
 
+// The connections share one buffer.
+TEST_F(TcpProxyTest, AStalledConnectionKeepsItsBytesWhileOthersProceed) {
+  tcp::acceptor server(clients_, {asio::ip::address_v4::loopback(), 0});
+  start({endpoint_of(server)}, std::chrono::minutes(1));
+  const auto connect = [&] {
+    tcp::socket client(clients_);
+    client.connect(address_);
+    return std::pair(std::move(client), server.accept());
+  };
+  auto [stalled, stalled_server] = connect();
+  stalled_server.non_blocking(true);
+  std::string sent;
+  const auto fill = [&] {
+    for (boost::system::error_code full; !full;) {
+      const std::string piece = std::string(10'000, 's') + std::to_string(sent.size());
+      sent.append(piece, 0, stalled_server.write_some(asio::buffer(piece), full));
+    }
+  };
+  for (int i = 0; i < 100; ++i) {
+    fill();
+    auto [other, other_server] = connect();
+    asio::write(other_server, asio::buffer(std::string("other")));
+    other_server.close();
+    EXPECT_EQ(read_all(other), "other");
+  }
+  stalled_server.close();
+  EXPECT_TRUE(read_all(stalled) == sent);
+}
+
 TEST_F(TcpProxyTest, AvoidsAnEndpointThatIsDownAndTriesItAgainLater) {
   tcp::acceptor up(clients_, {asio::ip::address_v4::loopback(), 0});
   tcp::acceptor down(clients_, {asio::ip::address_v4::loopback(), 0});
