@@ -13,6 +13,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_replace.h"
+#include "api/failover.h"
 #include "base/errors.h"
 #include "base/quoting.h"
 #include "base/text.h"
@@ -22,7 +23,7 @@
 #include "doctor/diagnosis.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
-#include "limits/prefix_rules.h"
+#include "limits/write_room.h"
 #include "net/system_name_resolver.h"
 #include "os/system.h"
 
@@ -59,8 +60,13 @@ std::string advice(const absl::Status& status, const std::string& program, const
   if (const std::string reason = client::connection_error(status); !reason.empty())
     return fmt::format("Can't connect to {}: {}\n{}", fmt::join(endpoints, ","), reason,
                        doctor::advice_for_tls(reason).value_or("Check --endpoints, and that the server is running."));
-  if (status == limits::index_full_error()) return fmt::format("See `{} doctor --explain index-full`.", program);
-  if (status == limits::live_data_full_error()) return fmt::format("`{} du` shows what fills the database.", program);
+  if (status == api::try_elsewhere())
+    return fmt::format("The member has no leader or is fenced, and hasn't executed the request. Run `{} doctor`.",
+                       program);
+  if (status == limits::refusal(limits::Resource::live_index) || status == limits::refusal(limits::Resource::index))
+    return fmt::format("See `{} doctor --explain index-full`.", program);
+  if (status == limits::refusal(limits::Resource::live_data))
+    return fmt::format("`{} du` shows what fills the database.", program);
   if (limits::is_quota_refusal(status))
     return fmt::format("`{0} quota list` shows the limits, and `{0} du PREFIX` shows what fills a prefix.", program);
   for (const Advice& advice : kAdvice)

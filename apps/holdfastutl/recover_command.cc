@@ -20,7 +20,8 @@ cli::Command recover_command() {
                     {"initial-advertise-peer-urls", &options->peer_urls,
                      "peer `URLS` of the new member (default: the selected member's URLs)"},
                     {"bump-revision", &options->bump_revision,
-                     "add `N` to the revision; must be more than the number of writes that may be lost"},
+                     "add `N` to the revision, instead of taking it from the clock; must be more than the number of "
+                     "writes that may be lost"},
                     {"drop-damaged", &options->drop_corrupt,
                      "accept the loss of database records and log entries that have no intact copy"},
                     {"disable-auth", &options->disable_auth,

@@ -78,6 +78,8 @@ void list_backup(BackupAccess& access, Format format) {
         info.name, state, json_quote(info.parent), json_quote(info.cause), time_text(first.time),
         time_text(timeline.last_time()), first.revision.value, last_revision, timeline.snapshots.size(), key));
   }
+  if (text.empty())
+    for (const backup::StoredTimeline& timeline : catalog) expect(timeline.error);
   if (format == Format::json) return fmt::print("[{}]\n", fmt::join(objects, ","));
   fmt::print("Owner: {}\nKey: {}{}\nRetention: {}\n{}",
              escape_controls(fmt::format("{}", fmt::join(manifest.owner.peer_urls, ","))), key,
@@ -162,7 +164,7 @@ absl::StatusOr<backup::Catalog> BackupAccess::open(Key key) {
                                  [this](const std::string& error) { return show_progress("retrying: " + error); }));
   }
   auto opened = backup::open_repository(*store_, keys, key == Key::optional && keys.empty() ? unverified : newest);
-  if (backup::is_unusable(opened.status()) && !timeline.empty()) {
+  if (backup::is_final(opened.status()) && !timeline.empty()) {
     console.log.warn(fmt::format("{}. Trying an older manifest, which may lack timelines and their revisions",
                                  message(opened.status())));
     opened = backup::open_repository(*store_, keys, readable);

@@ -47,17 +47,18 @@ cli::Command restore_command(std::string_view program) {
           "with the same --initial-cluster. Then start each member with the flags that you restored it with.\n\n"
           "The new cluster gets its own ID and a higher revision, so that old members and clients notice the restore. "
           "Under the names etcdutl and etcdctl, the defaults are etcd's.",
-      .flags =
-          {{"data-dir", &restore.dir.path, "`DIRECTORY` to create; the default is NAME.etcd"},
-           {"skip-hash-check", &restore.skip_hash_check,
-            "skip the integrity check; required for a database file copied from a data directory"},
-           {"bump-revision", &restore.bump_revision,
-            "add `N` to the revision, so that clients never see it decrease; 0 keeps the revision and the history"},
-           {"mark-compacted", &restore.mark_compacted,
-            "mark all earlier revisions as compacted, so that clients must restart their watches"},
-           {"users-from", &restore.users_file,
-            "take the users, roles and passwords from this newer snapshot or database `FILE`"},
-           {"initial-memory-map-size", &state->initial_map_bytes, "ignored; accepted for compatibility with etcdutl"}},
+      .flags = {{"data-dir", &restore.dir.path, "`DIRECTORY` to create; the default is NAME.etcd"},
+                {"skip-hash-check", &restore.skip_hash_check,
+                 "skip the integrity check; required for a database file copied from a data directory"},
+                {"bump-revision", &restore.bump_revision,
+                 "add `N` to the revision, instead of taking it from the clock at the first start; 0 keeps the "
+                 "revision and the history"},
+                {"mark-compacted", &restore.mark_compacted,
+                 "mark all earlier revisions as compacted, so that clients must restart their watches"},
+                {"users-from", &restore.users_file,
+                 "take the users, roles and passwords from this newer snapshot or database `FILE`"},
+                {"initial-memory-map-size", &state->initial_map_bytes,
+                 "ignored; accepted for compatibility with etcdutl"}},
       .run = [state](const cli::Arguments& arguments) {
         state->options.file = only_file(arguments, "snapshot restore");
         Console console;

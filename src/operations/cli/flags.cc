@@ -60,8 +60,8 @@ absl::Status store(absl::StatusOr<Value> parsed, Value* to) {
 std::string type_name(const Variable& variable) {
   return std::visit(
       Overloaded{[](std::string*) { return "string"; }, [](bool*) { return ""; }, [](int64_t*) { return "int"; },
-                 [](uint64_t*) { return "uint"; }, [](env::Duration*) { return "duration"; },
-                 [](std::vector<std::string>*) { return "strings"; }},
+                 [](uint64_t*) { return "uint"; }, [](std::optional<uint64_t>*) { return "uint"; },
+                 [](env::Duration*) { return "duration"; }, [](std::vector<std::string>*) { return "strings"; }},
       variable);
 }
 
@@ -192,6 +192,9 @@ absl::Status Flag::set(const std::string& text) {
                      return invalid_argument(fmt::format("must be a number from {} to {}", min, max));
                    return store(number, to);
                  },
+                 [&](std::optional<uint64_t>* to) {
+                   return store(with_go_error(config::parse_go_uint(text, 64), "ParseUint", text), &to->emplace());
+                 },
                  [&](env::Duration* to) {
                    const auto duration = parse_duration(text);
                    if (duration.ok() && *duration < env::Duration::zero())
@@ -219,6 +222,7 @@ absl::Status Flag::set(const std::string& text) {
 std::string Flag::value() const {
   return std::visit(
       Overloaded{[](const std::string* text) { return *text; },
+                 [](std::optional<uint64_t>* number) { return *number ? std::to_string(**number) : ""; },
                  [](const env::Duration* duration) { return go_duration(*duration); },
                  [](const std::vector<std::string>* list) { return fmt::format("[{}]", fmt::join(*list, ",")); },
                  [](const auto* other) { return fmt::format("{}", *other); }},

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <variant>
@@ -16,7 +17,8 @@
 namespace holdfast::cli {
 
 // What a flag sets. The value that it has when the flag is declared is the default.
-using Variable = std::variant<std::string*, bool*, int64_t*, uint64_t*, env::Duration*, std::vector<std::string>*>;
+using Variable = std::variant<std::string*, bool*, int64_t*, uint64_t*, std::optional<uint64_t>*, env::Duration*,
+                              std::vector<std::string>*>;
 
 class Flag {
  public:

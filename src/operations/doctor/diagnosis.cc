@@ -12,6 +12,7 @@
 #include "base/quoting.h"
 #include "base/text.h"
 #include "cluster/backup_pause.h"
+#include "cluster/membership_plan.h"
 #include "fmt/format.h"
 
 namespace holdfast::doctor {
@@ -490,10 +491,13 @@ class ClusterChecks {
     const std::string seen = state.is_restorable()
                                  ? fmt::format("The newest restore point is {} old.", age)
                                  : fmt::format("The member has seen no restorable backup for {}.", age);
+    const std::string reason = removal_rejection_reason(cluster_, member.id());
+    const std::string keep =
+        reason.ends_with(cluster::kNeededByBackup) ? fmt::format(" Keep this member's data. {}.", reason) : "";
     const std::string advice = fmt::format(
         "Check the backup store and its credentials. `holdfastutl backup list --backup-url={}` lists the restore "
-        "points.",
-        shell_quote(state.url()));
+        "points.{}",
+        shell_quote(state.url()), keep);
     constexpr int kPauseIntervalsMax = 30;  // a pause normally takes twelve at most
     if (state.error().ends_with(cluster::kBackupPauseSuffix))
       add(state.age_ms() > kPauseIntervalsMax * state.interval_ms() ? Severity::critical : Severity::warning,
@@ -501,8 +505,8 @@ class ClusterChecks {
           "This is normal after a restore, or after the member has received a snapshot. Recent writes may not be "
           "backed up yet.",
           fmt::format("Wait for twelve backup intervals after the cluster has a leader. If no other copy of this "
-                      "cluster is running, {} ends the wait.",
-                      command_("backup adopt")));
+                      "cluster is running, {} ends the wait.{}",
+                      command_("backup adopt"), keep));
     else if (!state.error().empty())
       add(state.is_restorable() ? Severity::warning : Severity::critical, "backup-fails",
           fmt::format("{} can't back up: {}.", member.name(), state.error()), seen, advice);
@@ -510,7 +514,8 @@ class ClusterChecks {
       add(Severity::warning, "backup-old", fmt::format("The backup of {} is behind.", member.name()), seen, advice);
     if (metric(member, "holdfast_backup_losses_total") > 0)
       add(Severity::warning, "backup-lost",
-          fmt::format("{} has found missing or corrupt backup objects since it started.", member.name()),
+          fmt::format("{} has found a gap, or missing or corrupt objects, in the backup since it started.",
+                      member.name()),
           "The backup continues with a new snapshot, but earlier restore points may be gone.",
           "Check the store's mount and lifecycle rules, and run `holdfastutl backup verify`. Restarting the member "
           "clears this finding.");

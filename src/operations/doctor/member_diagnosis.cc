@@ -7,6 +7,7 @@
 #include "base/errors.h"
 #include "base/quoting.h"
 #include "base/text.h"
+#include "cluster/membership_plan.h"
 #include "doctor/diagnosis.h"
 #include "fmt/format.h"
 
@@ -42,6 +43,9 @@ std::string advice_to_proceed(const std::string& reason) {
   const std::pair<std::string_view, std::string_view> kAdvice[] = {
       {"the other members lack entry",
        "Don't replace this member: it may have the only copy of some writes. Follow docs/volumes.md."},
+      {cluster::kNeededByBackup,
+       "Restore access to the backup store, and keep the member running. To give up the restore points of the outage "
+       "instead, remove it with `member remove`."},
       {"waiting to repair",
        "Keep its data directory, and start all other members, even corrupt ones. If the repair still waits, replace "
        "this member if the cluster has a quorum; otherwise follow docs/lost-majority.md."},
@@ -460,6 +464,23 @@ class MemberChecks {
   std::vector<Finding> findings_;
 };
 
+std::string objection_of_backup(const ClusterReport& report, MemberId old, const Reports& remaining) {
+  const auto member = std::ranges::find(report.members, old, &MemberReport::id);
+  if (member == report.members.end()) return "";
+  const auto& view = member->view;
+  std::vector<const cluster::MemberStatus*> others;
+  for (const MemberReport* each : remaining)
+    if (each->view) others.push_back(&*each->view);
+  if (!cluster::is_needed_by_backup(view ? &*view : nullptr, others)) return "";
+  if (view) return fmt::format("{} is still needed: {}", member->name(), cluster::kNeededByBackup);
+  if (std::ranges::none_of(others, [](const auto* other) { return static_cast<bool>(other->backup_end); })) return "";
+  return fmt::format(
+      "no running member has the writes that aren't in the backup yet. Start {}, or if its data is lost, remove it "
+      "with "
+      "`member remove`",
+      member->name());
+}
+
 }  // namespace
 
 std::string AdviceCommand::operator()(std::string_view arguments, const std::string& endpoint) const {
@@ -522,7 +543,7 @@ std::string removal_rejection_reason(const ClusterReport& report, MemberId old, 
         return fmt::format("{} and {} can't reach each other", learner->name(), voter->name());
     present.push_back(&*learner);
   }
-  if (present.size() > absent.size()) return "";
+  if (present.size() > absent.size()) return objection_of_backup(report, old, present);
   if (absent.empty()) return "no other voter would remain";
   return fmt::format("the quorum needs members that are down, stalled or unreachable from this machine: {}",
                      names_of(absent));

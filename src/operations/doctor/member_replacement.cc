@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <optional>
+#include <utility>
 #include <vector>
 
 #include "absl/cleanup/cleanup.h"
@@ -124,6 +125,11 @@ void transfer_leadership(MembershipCalls& calls, const pb::Member& old, uint64_t
   if (!old.clienturls().empty()) calls.move_leader(old.clienturls(0), successor).IgnoreError();
 }
 
+absl::Status refuse_another_learner() {
+  return with_advice(failed_precondition(message(error(EtcdError::too_many_learners))),
+                     "Promote or remove another learner, or raise --max-learners. Then run this command again.");
+}
+
 // Adds the new member. The cluster accepts none while a member is down or has just started, so this is tried again, and
 // `make_way` is called before each new attempt.
 absl::StatusOr<pb::MemberAddResponse> add_learner(MembershipCalls& calls, env::Dialog& dialog,
@@ -133,9 +139,7 @@ absl::StatusOr<pb::MemberAddResponse> add_learner(MembershipCalls& calls, env::D
   for (int attempt = 1;; ++attempt) {
     auto added = calls.add(request);
     if (added.ok()) return added;
-    if (is(added.status(), EtcdError::too_many_learners))
-      return with_advice(failed_precondition(message(added.status())),
-                         "Promote or remove another learner, or raise --max-learners. Then run this command again.");
+    if (is(added.status(), EtcdError::too_many_learners)) return refuse_another_learner();
     if (!is(added.status(), EtcdError::unhealthy) || attempt == kChangeAttempts) return added.status();
     RETURN_IF_ERROR(make_way());
     dialog.show_progress("waiting until all members are connected");
@@ -237,6 +241,11 @@ absl::StatusOr<Replacement> plan_replacement(MembershipCalls& calls, const Repla
         "Start the member with an empty data directory. To change its address, edit the desired member "
         "list (--members-file).");
   RETURN_IF_ERROR(find_members(calls, view, plan));
+  // The cluster would refuse only after the old member may have been removed.
+  const auto learners = std::ranges::count_if(plan.members.members(), &pb::Member::islearner);
+  if (view && view->max_learners > 0 && std::cmp_greater_equal(learners, view->max_learners) && !plan.added &&
+      plan.old && !plan.old->islearner())
+    return refuse_another_learner();
   const uint64_t leader = calls.status("").value_or(pb::StatusResponse()).leader();
   const auto runs = [&](const pb::Member& member) {
     const MemberId id(member.id());

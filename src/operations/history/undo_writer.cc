@@ -6,7 +6,7 @@
 #include "base/errors.h"
 #include "base/quoting.h"
 #include "fmt/format.h"
-#include "limits/prefix_rules.h"
+#include "limits/write_room.h"
 
 namespace holdfast::history {
 

@@ -50,16 +50,17 @@ constexpr env::Duration kSampleSpan = std::chrono::minutes(5), kSampleDistance =
 // A new member needs time for its first scrub.
 constexpr env::Duration kFirstScrubTime = std::chrono::hours(6);
 
-std::optional<cluster::Finding> check_index(std::string_view member, const limits::IndexRoom& room) {
-  if (!room.is_nearly_full()) return std::nullopt;
+std::optional<cluster::Finding> check_index(std::string_view member, const limits::IndexUsage& usage) {
+  if (usage.percent() < 75) return std::nullopt;
   cluster::Finding finding{
-      room.refuses_new_keys() ? cluster::Severity::critical : cluster::Severity::warning, "index-full",
-      fmt::format("The key index and leases of {} use {}% of --limit-index-memory.", member, room.percent()),
-      "The member rejects new keys at 90%, and later also updates, so that it doesn't run out of memory.",
+      usage.percent() >= 90 ? cluster::Severity::critical : cluster::Severity::warning, "index-full",
+      fmt::format("The key index and leases of {} use {}% of --limit-index-memory.", member, usage.percent()),
+      "The member rejects new keys when the live ones use 90%, and updates at 100%, so that it doesn't run out of "
+      "memory.",
       "Give all members more memory, or compact the history. If you delete keys, compact after every 10,000."};
-  if (room.fragmented_percent > 0) {
-    finding.problem +=
-        fmt::format(" {}% of the limit is heap fragmentation on this or another member.", room.fragmented_percent);
+  if (usage.fragmented > 0) {
+    finding.problem += fmt::format(" {}% of the limit is heap fragmentation on this or another member.",
+                                   100 * usage.fragmented / usage.limit);
     finding.advice += " To reclaim fragmented memory, restart all members, one at a time.";
   }
   return finding;
@@ -146,7 +147,7 @@ doctor::MemberReport Inspection::inspect() {
                         fmt::format("{} has lost {:.0f} lines of its audit log since it started.", self.name, lost),
                         "Some requests weren't recorded.",
                         "Look for the `lost` events in the file, and check its disk or reader."});
-  if (parts_.member.prefix_quotas().database_room().growth <
+  if (parts_.member.prefix_quotas().rooms()[limits::Resource::live_data].of(limits::WriteKind::growth) <
       std::min(static_cast<int64_t>(parts_.config.max_request_bytes), report.status.dbsizequota() / 20))
     findings.push_back(
         {cluster::Severity::critical, "growth-refused",
@@ -155,7 +156,7 @@ doctor::MemberReport Inspection::inspect() {
          "Kubernetes can't create objects, but can still update and delete them.",
          "Find the largest objects with `holdfastctl du`, and delete them with kubectl. Or raise "
          "--quota-backend-bytes on all members."});
-  if (const auto finding = check_index(self.name, parts_.member.prefix_quotas().index_room()))
+  if (const auto finding = check_index(self.name, parts_.member.prefix_quotas().index_usage()))
     findings.push_back(*finding);
   const double interval = env::in_seconds(parts_.config.scrub_interval);
   const double unscrubbed =

@@ -65,20 +65,27 @@ absl::Status verify_backup(const recovery::ToolEnvironment& tool, ReadableBackup
   ASSIGN_OR_RETURN(backup::Catalog catalog, source.read_catalog());
   ASSIGN_OR_RETURN(catalog, select_timelines(std::move(catalog), timeline));
   bool is_sound = true;
+  absl::Status refusal;
   for (const backup::StoredTimeline& each : catalog) {
     const bool is_needed = !each.info.has_ended || !timeline.empty();
     ASSIGN_OR_RETURN(const backup::Verification found, backup::verify(source.reader(), each));
     tool.print("{}: {} {} intact\n", each.info.name, found.objects, found.objects == 1 ? "object is" : "objects are");
     for (const absl::Status& fault : found.faults)
       tool.print("  {}: {}\n", is_needed ? "error" : "warning", message(fault));
+    if (!found.refusal.ok()) tool.print("  some objects couldn't be checked: {}\n", message(found.refusal));
+    if (is_needed) refusal.Update(found.refusal);
     for (const auto& [first, last] : found.ranges)
       tool.print("  restorable from {} to {}\n", first.text(), last.text());
     is_sound = is_sound && (found.faults.empty() || !is_needed);
-    if (trial == Trial::yes && is_needed && found.faults.empty()) RETURN_IF_ERROR(try_restore(tool, source, each));
+    if (trial == Trial::yes && is_needed && found.faults.empty() && found.refusal.ok())
+      RETURN_IF_ERROR(try_restore(tool, source, each));
   }
   tool.print("Not checked: {}whether the backup equals the cluster (`holdfastctl backup verify`).\n",
              trial == Trial::yes ? "" : "the replay (--trial), and ");
-  if (is_sound) return absl::OkStatus();
+  if (is_sound && refusal.ok()) return absl::OkStatus();
+  if (is_sound)
+    return with_advice(refusal,
+                       "This doesn't mean that the backup is corrupt. Check the URL, your permissions and your keys.");
   return with_advice(
       absl::DataLossError("the backup has lost restore points"),
       "Run `holdfastctl backup snapshot` to create a restore point that doesn't depend on older objects.");
@@ -87,13 +94,13 @@ absl::Status verify_backup(const recovery::ToolEnvironment& tool, ReadableBackup
 absl::Status compare_with_cluster(env::Dialog& dialog, ReadableBackup& source, const std::string& timeline,
                                   const LiveHash& live) {
   ASSIGN_OR_RETURN(const backup::StoredTimeline stored, wait_for_revision(dialog, source, timeline, live));
-  ASSIGN_OR_RETURN(const backup::Restored restored,
-                   source.restore_temporarily(stored, {.revision = live.revision}, {}));
-  if (restored.machine->store().compacted_revision().value < live.compact_revision)
+  ASSIGN_OR_RETURN(
+      const backup::Restored restored,
+      source.restore_temporarily(stored, {.revision = live.revision}, {.compact_to = Revision(live.compact_revision)}));
+  if (restored.machine->store().compacted_revision().value > live.compact_revision)
     return with_advice(
-        failed_precondition(
-            "the restore works, but its hash can't be compared, because a compaction came after the last write"),
-        "Write any key, and run the command again.");
+        failed_precondition("the restore works, but its hash can't be compared, because of a compaction meanwhile"),
+        "Run the command again.");
   ASSIGN_OR_RETURN(const mvcc::HashResult result, restored.machine->store().hash_kv(Revision(0)));
   if (result.hash != live.hash)
     return with_advice(

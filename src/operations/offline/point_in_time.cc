@@ -35,9 +35,7 @@ struct PointInTimeRestore {
   absl::Status write_file(const backup::RestoreWorkspace& place, const std::string& path) {
     RETURN_IF_ERROR(replay(place));
     ASSIGN_OR_RETURN(const auto engine, place.open_engine(place.database()));
-    if (revision)
-      RETURN_IF_ERROR(
-          engine->commit([&](backend::Engine::Writer& writer) { recovery::raise_revision(writer, revision); }));
+    if (revision) RETURN_IF_ERROR(recovery::start_at_revision(*engine, revision));
     RETURN_IF_ERROR(recovery::write_snapshot(tool, *engine, place.directory + "/output"));
     RETURN_IF_ERROR(source.reader().progress(""));
     return env::rename_durably(tool.files, place.directory + "/output", path);
@@ -61,7 +59,7 @@ absl::StatusOr<Revision> choose_revision(const recovery::ToolEnvironment& tool, 
       backup::revision_for_restore(catalog, manifest, tool.clock.unix_nanoseconds(), tool.random.next());
   if (options.new_revision == 0 && !options.member.initial_cluster.contains(',')) return fresh;
   const Revision given(static_cast<int64_t>(options.new_revision));
-  if (given < backup::revision_after(catalog))
+  if (given < backup::revision_after(catalog, manifest))
     return invalid_argument(
         fmt::format("all members must start at the same unused revision; give each --new-revision={}", fresh.value));
   return given;

@@ -71,8 +71,9 @@ void undo_restore(const recovery::ToolEnvironment& tool, const cluster::MemberCo
   for (const std::string& directory : created) tool.files.remove(directory).IgnoreError();
 }
 
-// A compaction may have deleted the last records. etcdutl overlooks that.
-Revision revision_to_bump(backend::Engine& engine, bool is_like_etcd) {
+Revision first_revision(backend::Engine& engine, const RestoreOptions& options) {
+  if (!options.bump_revision) return recovery::kRevisionFromFirstStart;
+  if (*options.bump_revision == 0) return Revision(0);
   auto state = engine.make_reader();
   state->begin();
   backend::RevisionKey last, compacted;
@@ -80,11 +81,12 @@ Revision revision_to_bump(backend::Engine& engine, bool is_like_etcd) {
     if (!backend::parse_revision_key(key, last)) last = {};
     return false;
   });
-  if (std::string_view value; is_like_etcd || !state->get(Bucket::meta, backend::kScheduledCompactKey, value) ||
+  // A compaction may have deleted the last records. etcdutl overlooks that.
+  if (std::string_view value; options.is_like_etcd || !state->get(Bucket::meta, backend::kScheduledCompactKey, value) ||
                               !backend::parse_revision_key(value, compacted))
     compacted = {};
   state->end();
-  return Revision(std::max(last.revision.main, compacted.revision.main));
+  return Revision(std::max(last.revision.main, compacted.revision.main)) + static_cast<int64_t>(*options.bump_revision);
 }
 
 absl::StatusOr<recovery::UserRecords> read_users_file(const recovery::ToolEnvironment& tool, const std::string& path) {
@@ -145,17 +147,18 @@ absl::Status write_member(const recovery::ToolEnvironment& tool, cluster::Member
   const uint64_t digest = (*source)->digest().value_or(backend::RecordsDigest()).value;
   source->reset();
   ASSIGN_OR_RETURN(const std::string users_text, settle_users(**engine, newer_users));
-  const auto bump = static_cast<int64_t>(options.bump_revision);
-  const Revision revision = bump > 0 ? revision_to_bump(**engine, options.is_like_etcd) + bump : Revision(0);
+  const Revision revision = first_revision(**engine, options);
   // The IDs are derived from the token, so neither the old members nor those with other data can join.
   if (!options.is_like_etcd)
     config.initial_cluster_token +=
         fmt::format(" {} {} {}", digest, revision.value, recovery::read_users(**engine).digest());
-  RETURN_IF_ERROR(recovery::create_cluster(tool.wal_environment(), config, **engine, revision));
-  if (revision) tool.note("The revision is now {}, and all older ones are compacted.\n", revision.value);
-  if (revision && !options.is_like_etcd)
-    tool.note("If clients have already seen that revision, restore again with --bump-revision={}.\n",
-              options.bump_revision + RestoreOptions().bump_revision);
+  // Other members may be restored by etcd's tool, which keeps the auth revision.
+  if (options.is_like_etcd && revision > Revision(0)) RETURN_IF_ERROR(recovery::raise_revision(**engine, revision));
+  RETURN_IF_ERROR(recovery::create_cluster(tool.wal_environment(), config, **engine,
+                                           options.is_like_etcd ? Revision(0) : revision));
+  if (!options.bump_revision)
+    tool.dialog.note("The cluster will start at a new revision, and compact all older ones.\n");
+  if (revision > Revision(0)) tool.note("The revision is now {}, and all older ones are compacted.\n", revision.value);
   tool.dialog.note(users_text);
   return absl::OkStatus();
 }
@@ -183,19 +186,23 @@ absl::Status create_data_directory(const recovery::ToolEnvironment& tool, env::N
 }
 
 absl::Status restore_snapshot(const recovery::ToolEnvironment& tool, env::NameResolver& names, RestoreOptions options) {
-  if (options.bump_revision > 0 ? !options.mark_compacted : options.mark_compacted && options.is_like_etcd)
+  if (options.bump_revision != 0U ? !options.mark_compacted : options.mark_compacted && options.is_like_etcd)
     return invalid_argument(options.is_like_etcd ? "--mark-compacted required if --revision-bump > 0"
                                                  : "--mark-compacted=false needs --bump-revision=0");
   if (options.bump_revision > uint64_t{INT64_MAX} / 2)
     return make_status(absl::StatusCode::kInvalidArgument, "--bump-revision is too large");
+  // etcd's cluster ID doesn't depend on the data, so members with different users would accept each other.
+  if (options.is_like_etcd && !options.users_file.empty()) return invalid_argument("--users-from needs holdfastutl");
   if (options.dir.path.empty()) options.dir.path = options.name + ".etcd";
   RETURN_IF_ERROR(create_data_directory(
       tool, names, options, [&](const cluster::MemberConfig& config) { return write_member(tool, config, options); }));
-  if (backend::format_of(tool.files, options.file).value_or(backend::FileFormat::unknown) == backend::FileFormat::lmdb)
-    tool.log.warn(
-        "Unless its member was shut down cleanly, this file may lack the writes of the last 10 s. `holdfastutl "
-        "recover` can restore them from the WAL in the data directory.");
-  if (options.bump_revision == 0 && options.is_like_etcd)
+  for (const std::string& path : {options.file, options.users_file})
+    if (backend::format_of(tool.files, path).value_or(backend::FileFormat::unknown) == backend::FileFormat::lmdb)
+      tool.log.warn(
+          "Unless its member was shut down cleanly, this file may lack the writes of the last 10 s. `holdfastutl "
+          "recover` can restore them from the WAL in the data directory.",
+          {{"path", path}});
+  if (options.bump_revision == 0U && options.is_like_etcd)
     tool.log.warn(
         "The revision is that of the snapshot. If clients such as Kubernetes have cached later ones, restore with "
         "--bump-revision=1000000000 --mark-compacted instead, so that they notice.");

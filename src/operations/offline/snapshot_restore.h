@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -20,8 +21,8 @@ struct RestoreOptions {
   std::string token = "etcd-cluster";
   std::string advertise_peer_urls = "http://localhost:2380";
   bool skip_hash_check = false;
-  // Added to the revision, so that it is higher than any that the old cluster reached. 0 keeps the revision and history.
-  uint64_t bump_revision = 1'000'000'000;
+  // Added to the revision; 0 keeps the revision and the history. Without it, the new cluster chooses its first revision.
+  std::optional<uint64_t> bump_revision = {};
   bool mark_compacted = true;   // required with bump_revision: old revisions count as compacted, so old watches fail
   std::string users_file = {};  // a newer snapshot or database file, whose users and roles replace the snapshot's
   // Gives etcdutl's result, so that members which either tool has restored form one cluster.

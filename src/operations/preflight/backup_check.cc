@@ -23,6 +23,16 @@ void check_key_file(const std::string& path, env::FileSystem& files, CheckReport
     report.warning(fmt::format("all users can read the key in {}; set its mode to 600", path));
 }
 
+void check_versioning(backup::ObjectStore& store, const std::string& url, CheckReport& report) {
+  const absl::StatusOr<bool> remembers = backup::has_deleted_objects(store, std::string(s3::kProbeDirectory));
+  if (!remembers.ok())
+    report.note(fmt::format("can't tell whether {} keeps deleted objects: {}", url, message(remembers.status())));
+  else if (*remembers)
+    report.good(fmt::format("{} keeps deleted objects, so a deleted backup isn't mistaken for none", url));
+  else
+    report.note(fmt::format("{} keeps no deleted objects, so a deleted backup looks like none", url));
+}
+
 }  // namespace
 
 void check_backup_stores(const config::ServerConfig& config, bool may_restore, env::FileSystem& files,
@@ -36,11 +46,14 @@ void check_backup_stores(const config::ServerConfig& config, bool may_restore, e
         backup::open_repository(**store, backup::load_keys(files, key_file).value_or(backup::UserKeys()));
     if (absl::IsNotFound(repository.status()) && (writes || config.restore_from_backup == "if-any"))
       report.note(fmt::format("{} has no backup yet", url));
+    else if (backup::is_vacant(repository.status()) && writes && config.restore_from_backup.empty())
+      report.note(fmt::format("{}: {}", url, message(repository.status())));
     else if (backup::needs_import(repository.status()) && !may_restore)
       report.warning(fmt::format("{} can't be used yet: {}", url, message(repository.status())));
     else if (report.expect(repository.status()))
       report.good(fmt::format("can open the backup in {}, whose owner has the peer URLs {}", url,
                               fmt::join(repository->manifest.owner.peer_urls, ",")));
+    if (writes && s3::directory_of(url).empty()) check_versioning(**store, url, report);
   };
   for (const auto path : absl::StrSplit(config.backup_key_file, ',')) check_key_file(std::string(path), files, report);
   if (!config.backup_url.empty()) check(config.backup_url, config.backup_key_file, true);

@@ -433,7 +433,9 @@ class StartCheck {
     startup::ClusterFinder finder(
         {.executor = executor, .remote = &remote, .names = names, .discovery = nullptr, .log = quiet}, settings_);
     std::promise<absl::StatusOr<cluster::ClusterOrigin>> found;
-    finder.find([&](absl::StatusOr<cluster::ClusterOrigin> origin) { found.set_value(std::move(origin)); });
+    env::Workflow search;
+    executor.post(
+        [&] { search.start(env::deliver(finder.find(), [&](auto origin) { found.set_value(std::move(origin)); })); });
     const auto origin = found.get_future().get();
     io_.stop();
     executor.stop();

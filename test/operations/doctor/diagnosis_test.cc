@@ -170,6 +170,22 @@ TEST(Diagnosis, ASuccessorNeedsAQuorumWithThoseThatRemain) {
   EXPECT_EQ(objection(), "the new member is down or unreachable from this machine");
 }
 
+TEST(Diagnosis, AMemberThatTheBackupNeedsIsNotReplaced) {
+  ClusterReport cluster = healthy();
+  for (MemberReport& each : cluster.members) {
+    each.view = cluster::MemberStatus{.id = each.id(), .leader = MemberId(1), .connected = *each.connected};
+    each.view->backup = "{}";
+    each.view->backup_end = Index(50);
+    each.view->backup_from = Index(each.id() == MemberId(2) ? 5 : 100);
+  }
+  EXPECT_EQ(removal_rejection_reason(cluster, MemberId(3)), "");
+  EXPECT_TRUE(removal_rejection_reason(cluster, MemberId(2)).starts_with("m2 is still needed"));
+  cluster.members[1].view.reset();
+  EXPECT_TRUE(removal_rejection_reason(cluster, MemberId(2)).contains("Start m2, or if its data is lost"));
+  cluster.members[0].view->backup_from = Index(50);
+  EXPECT_EQ(removal_rejection_reason(cluster, MemberId(2)), "");
+}
+
 TEST(Diagnosis, DatabaseSize) {
   ClusterReport cluster = healthy();
   cluster.members[0].status.set_dbsize(85'000'000);

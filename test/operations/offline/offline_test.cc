@@ -1,5 +1,6 @@
 // Tests the restore of snapshots, the verdicts on data directories, and the choices that the backup commands make.
 #include "auth/auth_store.h"
+#include "base/wire.h"
 #include "datadir/cluster_identity.h"
 #include "offline/backup_checks.h"
 #include "offline/directory_check.h"
@@ -72,7 +73,7 @@ TEST_F(Offline, OnlySkipHashCheckRestoresASnapshotWithAWrongHash) {
   EXPECT_EQ(restore_snapshot(tool, names, options), absl::OkStatus());
 }
 
-TEST_F(Offline, AllMembersGetTheSameHigherRevisionAndANewClusterId) {
+TEST_F(Offline, AllMembersGetTheSameDataAndANewClusterId) {
   options.initial_cluster = "a=http://localhost:1,b=http://localhost:2";
   const auto member = [&](const std::string& name, const std::string& directory, RestoreOptions given) {
     given.name = name;
@@ -80,7 +81,7 @@ TEST_F(Offline, AllMembersGetTheSameHigherRevisionAndANewClusterId) {
     return restore_as(directory, given);
   };
   const auto first = member("a", "a", options);
-  EXPECT_EQ(first.first, 1'000'000'004);
+  EXPECT_EQ(first.first, 4) << "the members choose a revision when they start";
   clock.now_ns += 1'000'000'000'000;
   EXPECT_EQ(member("b", "b", options), first);
 
@@ -101,6 +102,7 @@ TEST_F(Offline, AllMembersGetTheSameHigherRevisionAndANewClusterId) {
 }
 
 TEST_F(Offline, ARestoredClusterIsRestoredAboveItsOwnRevision) {
+  options.bump_revision = 1'000'000'000;
   const ClusterId first = restore_as("first", options).second;
   options.file = root.file("again");
   ASSERT_EQ(recovery::write_snapshot(tool, *open_engine(root.file("first/member/snap/db")), options.file),
@@ -142,6 +144,40 @@ TEST_F(Offline, NewerUsersReplaceTheSnapshotsButNeverDisableAuthentication) {
   EXPECT_FALSE(files.exists(options.dir.paths().member_dir()).value());
 }
 
+TEST_F(Offline, UsersFromAreTakenIfTheyHaveSeenMoreChangesOrALaterRestore) {
+  const auto at = [&](const std::string& name, uint64_t revision) {
+    return changed_snapshot(name, [&](backend::Engine::Writer& writer) {
+      std::string value;
+      wire::append_be64(value, revision);
+      writer.put(backend::Bucket::auth, auth::kRevisionKey, value);
+    });
+  };
+  const std::string original = at("original", 15), restored = at("restored", auth::revision_in_next_epoch(11, 1));
+  std::tie(options.file, options.users_file) = std::tie(original, restored);
+  restore_as("later-restore", options);
+  std::swap(options.file, options.users_file);
+  restore_as("more-changes", options);
+  options.users_file = at("older", 10);
+  EXPECT_THAT(restore_snapshot(tool, names, options), Fails(kFailedPrecondition, "are older"));
+  options.is_like_etcd = true;
+  EXPECT_THAT(restore_snapshot(tool, names, options), Fails(kInvalidArgument, "needs holdfastutl"));
+}
+
+TEST_F(Offline, OnlyEtcdutlKeepsTheAuthRevisionWhenItBumpsTheRevision) {
+  options.bump_revision = 100;
+  for (const bool is_like_etcd : {false, true}) {
+    options.is_like_etcd = is_like_etcd;
+    const std::string name = is_like_etcd ? "etcd" : "own";
+    EXPECT_EQ(restore_as(name, options).first, 104);
+    EXPECT_EQ(auth::epoch_of(users_in(root.file(name + "/member/snap/db")).revision()), is_like_etcd ? 0U : 1U);
+  }
+}
+
+TEST_F(Offline, EtcdGetsNoDirectoryThatStillLacksItsRevision) {
+  restore_as("new", options);
+  EXPECT_THAT(recovery::migrate_to_etcd(tool, options.dir, {.force = true}), Fails(kFailedPrecondition, "first start"));
+}
+
 TEST_F(Offline, AFailedRestoreRemovesItsFiles) {
   source.catalog = {timeline_of("1-a", 2, 9)};
   EXPECT_THAT(restore_backup(tool, names, source, {.member = options}), Fails(kUnavailable, "no workspace"));
@@ -165,7 +201,7 @@ TEST_F(Offline, UsageCountsOnlyThePrefix) {
 
 TEST_F(Offline, SeveralMembersMustBeGivenAnUnusedRevision) {
   const backup::Catalog catalog = {timeline_of("1-a", 2, 9)};
-  const Revision unused = backup::revision_after(catalog);
+  const Revision unused = backup::revision_after(catalog, {});
   const auto choose = [&](const PointInTimeOptions& given) { return choose_revision(tool, given, catalog, {}); };
   EXPECT_GE(choose({}).value(), unused);
   options.initial_cluster = "a=http://a:1,b=http://b:1";
@@ -197,7 +233,6 @@ TEST_F(Offline, TheBackupIsComparedOnceItHasTheClustersRevision) {
   dialog.on_pause = [&](env::Duration) { source.catalog = {timeline_of("1-a", 2, 4)}; };
   EXPECT_EQ(compare(1, -1, hash), absl::OkStatus());
   EXPECT_THAT(compare(1, -1, hash + 1), Fails(kDataLoss, "but the cluster has"));
-  EXPECT_THAT(compare(1, 4, hash + 1), Fails(kFailedPrecondition, "a compaction came after"));
 }
 
 }  // namespace
