@@ -1,4 +1,4 @@
-// holdfast-sim: simulates clusters in virtual time, one seed after the other, and reports violations.
+// holdfast-sim: simulates clusters in virtual time, each seed in a process of its own, and reports violations.
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -6,11 +6,12 @@
 #include <algorithm>
 #include <atomic>
 #include <charconv>
-#include <csignal>
 #include <cstdio>
 #include <cstdlib>
+#include <cstring>
 #include <fstream>
 #include <iterator>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -38,7 +39,7 @@ constexpr const char* kUsage =
                     [--leases] [--engine] [--direct] [--auth] [--auto] [--backup] [--rules] [--production]
                     [--all-modes] [--require-coverage] [--trace]
        holdfast-sim --check-history=FILE
-Prints a line a run. Exits 1 if something was violated.
+Prints a line a run. Exits 1 if something was violated, or if too many runs were excused.
 
 )";
 
@@ -137,18 +138,6 @@ std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& decla
   return "";
 }
 
-// Printed if the simulator itself crashes: a memory error kills the real process, not only a simulated member.
-volatile uint64_t seed_under_way = 0;
-
-void last_words(int signal) {
-  char text[] = "CRASHED at seed 00000000000000000000; repeat: holdfast-sim --seed=...\n";
-  uint64_t seed = seed_under_way;
-  for (char* digit = text + 35; digit >= text + 16; --digit, seed /= 10) *digit = static_cast<char>('0' + seed % 10);
-  (void)!write(STDOUT_FILENO, text, sizeof text - 1);
-  std::signal(signal, SIG_DFL);
-  std::raise(signal);
-}
-
 // Returns zeroed objects that forked processes share.
 template <class T>
 T* map_shared(size_t count) {
@@ -158,7 +147,7 @@ T* map_shared(size_t count) {
   return static_cast<T*>(shared);
 }
 
-// Counts the runs for each coverage probe, and for each (feature, fault) pair. Worker processes inherit the counters
+// Counts the runs for each coverage probe, and for each (feature, fault) pair. The runs' processes inherit the counters
 // and share them.
 class Coverage {
  public:
@@ -208,49 +197,70 @@ Flags with_mode_of(uint64_t seed, Flags flags) {
   return flags;
 }
 
-bool run(const Flags& flags, uint64_t seed, Coverage& coverage) {
-  seed_under_way = seed;
-  SimOptions options = flags.options;
-  options.seed = seed;
-  const SimReport report = flags.engine   ? holdfast::sim::simulate_engine(options)
-                           : flags.leases ? holdfast::sim::simulate_leases(options)
-                                          : holdfast::sim::simulate(options);
-  coverage.add_run(report);
-  std::string text = describe(report) + "\n";
-  if (!report.violation.empty()) {
-    text += "VIOLATION: " + report.violation + "\nrepeat: holdfast-sim --seed=" + std::to_string(seed) +
-            flags.repeated + " --trace\n";
-  }
-  std::fwrite(text.data(), 1, text.size(), stdout);
-  std::fflush(stdout);
-  return report.violation.empty();
-}
+// Forks a process for each seed. So no run can influence another, and a failed CHECK or assertion of LMDB, which aborts
+// the process, fails its seed whatever faults were injected.
+class SeedBatch {
+ public:
+  explicit SeedBatch(const Flags& flags) : flags_(flags) {}
 
-// Runs the seeds first, first + step, ...
-int run_share(const Flags& flags, uint64_t first, uint64_t step, Coverage& coverage) {
-  bool good = true;
-  for (uint64_t seed = first; seed >= first && seed <= flags.last; seed += step) {
-    good = run(flags.all_modes ? with_mode_of(seed, flags) : flags, seed, coverage) && good;
+  // Returns true if the batch has passed.
+  bool run() {
+    for (uint64_t seed = flags_.first; seed >= flags_.first && seed <= flags_.last; ++seed) {
+      if (running_.size() == flags_.jobs) wait_for_one();
+      const pid_t process = fork();
+      CHECK(process >= 0);
+      if (process == 0) _exit(run_seed(seed) ? 0 : kViolated);
+      running_[process] = seed;
+    }
+    while (!running_.empty()) wait_for_one();
+    if (runs_ > 1) fmt::print("{}failed: {} of {} runs\n", excuses_.describe(runs_), failures_, runs_);
+    const bool is_covered = !flags_.require_coverage || coverage_.report();
+    return failures_ == 0 && excuses_.is_acceptable(runs_) && is_covered;
   }
-  return good ? 0 : 1;
-}
 
-int run_all(const Flags& flags, Coverage& coverage) {
-  if (flags.jobs == 1) return run_share(flags, flags.first, 1, coverage);
-  std::vector<pid_t> workers;
-  for (unsigned i = 0; i < flags.jobs; ++i) {
-    const pid_t worker = fork();
-    if (worker == 0) _exit(run_share(flags, flags.first + i, flags.jobs, coverage));
-    workers.push_back(worker);
+ private:
+  static constexpr int kViolated = 3;  // sanitizers exit with 1
+
+  bool run_seed(uint64_t seed) {
+    const Flags flags = flags_.all_modes ? with_mode_of(seed, flags_) : flags_;
+    SimOptions options = flags.options;
+    options.seed = seed;
+    const SimReport report = flags.engine   ? holdfast::sim::simulate_engine(options)
+                             : flags.leases ? holdfast::sim::simulate_leases(options)
+                                            : holdfast::sim::simulate(options);
+    coverage_.add_run(report);
+    excuses_.add_run(report.excuses);
+    print(seed, describe(report), report.violation);
+    return report.violation.empty();
   }
-  bool good = true;
-  for (const pid_t worker : workers) {
+
+  void wait_for_one() {
     int status = 0;
-    waitpid(worker, &status, 0);
-    good = good && WIFEXITED(status) && WEXITSTATUS(status) == 0;
+    const auto ended = running_.extract(wait(&status));
+    CHECK(!ended.empty());
+    ++runs_;
+    if (status == 0) return;
+    ++failures_;
+    if (WIFEXITED(status) && WEXITSTATUS(status) == kViolated) return;
+    print(ended.mapped(), fmt::format("seed {} crashed", ended.mapped()),
+          WIFSIGNALED(status) ? fmt::format("the run has received SIG{}; see stderr", sigabbrev_np(WTERMSIG(status)))
+                              : fmt::format("the run has exited with {}; see stderr", WEXITSTATUS(status)));
   }
-  return good ? 0 : 1;
-}
+
+  void print(uint64_t seed, std::string text, const std::string& violation) const {
+    if (!violation.empty())
+      text +=
+          fmt::format("\nVIOLATION: {}\nrepeat: holdfast-sim --seed={}{} --trace", violation, seed, flags_.repeated);
+    fmt::print("{}\n", text);
+    std::fflush(stdout);
+  }
+
+  const Flags& flags_;
+  Coverage coverage_;
+  holdfast::sim::ExcuseCounts& excuses_ = *map_shared<holdfast::sim::ExcuseCounts>(1);
+  std::map<pid_t, uint64_t> running_;  // with their seeds
+  uint64_t runs_ = 0, failures_ = 0;
+};
 
 // Checks the file (sim/history_file.h) and prints the result to stdout, or a read error to stderr. Returns 0 if there
 // is no violation, 1 if there is one or the check gave up, and 2 if the file can't be read or parsed.
@@ -297,8 +307,5 @@ int main(int argc, char** argv) {
     return 2;
   }
   if (!flags.history.empty()) return check_history(flags.history);
-  for (const int signal : {SIGSEGV, SIGABRT, SIGBUS, SIGFPE}) std::signal(signal, last_words);
-  Coverage coverage;
-  const int status = run_all(flags, coverage);
-  return flags.require_coverage && !coverage.report() ? 1 : status;
+  return SeedBatch(flags).run() ? 0 : 1;
 }

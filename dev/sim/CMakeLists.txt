@@ -7,7 +7,7 @@ holdfast_library(sim_disk
 # LMDB on the simulated disk: a copy of its static library, with the functions of simulated_lmdb.cc in place of the system's.
 # Its objects go into the binary itself, so that they take precedence over the shared library.
 find_library(LMDB_STATIC_LIBRARY liblmdb.a HINTS ${LMDB_LIBRARY_DIRS} REQUIRED)
-set(renamed abort close writev fdatasync fsync munmap mdb_txn_renew)
+set(renamed close writev fdatasync fsync munmap mdb_txn_renew)
 foreach(name open fcntl fstatfs pread pwrite pwritev lseek ftruncate mmap)
   list(APPEND renamed ${name} ${name}64)
 endforeach()
@@ -29,9 +29,9 @@ holdfast_library(sim_world
 
 # Simulated machines that run complete members.
 holdfast_library(sim
-  SOURCES administrator.cc auto_operator.cc check_failed.cc cluster_run.cc data_copies.cc engine_simulation.cc history_file.cc knobs.cc
+  SOURCES administrator.cc auto_operator.cc cluster_run.cc data_copies.cc engine_simulation.cc excuses.cc history_file.cc knobs.cc
           kv_client.cc lease_simulation.cc library_client.cc lock_workload.cc machine.cc nemesis.cc nemesis_disks.cc peer_traffic.cc
-          rights.cc simulated_backup.cc simulation.cc slow_reading.cc restore_run.cc swarm.cc watch_clients.cc workload.cc
+          rights.cc simulated_backup.cc simulation.cc slow_reading.cc space_model.cc restore_run.cc swarm.cc watch_clients.cc
+          workload.cc
   DEPENDS sim_lmdb sim_world sim_disk base env raft auth membership wal backend mvcc api apply client startup consensus server backup member proto
   PACKAGES absl::status absl::statusor absl::strings)
-set_source_files_properties(check_failed.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "sim/data_copies.h"
 
 namespace holdfast::sim {
 
@@ -156,7 +157,7 @@ MemberId Administrator::any_of(const Map& members) {
 // Two removals at once could leave the cluster to a voter that has just been removed.
 bool Administrator::may_remove(const membership::RaftCluster& cluster, MemberId id) const {
   const membership::MemberRecord* member = cluster.find(id);
-  if (member == nullptr) return false;
+  if (member == nullptr || is_anything_lost(machines_, machine_of(id))) return false;
   const size_t voters = cluster.voters().size();
   return member->is_learner || voters > 3 || (voters > 1 && under_way_ == 0);
 }

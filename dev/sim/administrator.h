@@ -9,6 +9,7 @@
 // It makes only changes that raft can survive:
 //  - A member id never returns without its disk.
 //  - A removed member is wiped only after a remaining member has applied the removal.
+//  - A member isn't removed while it has the last copy of something.
 #pragma once
 
 #include <cstdint>

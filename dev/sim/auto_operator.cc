@@ -26,7 +26,7 @@ AutoOperator::AutoOperator(SimScheduler& scheduler, std::vector<std::unique_ptr<
       log_(log),
       violation_(std::move(violation)),
       random_(scheduler.random().fork()),
-      is_reckless_(random_.chance(1, 8)),
+      is_reckless_(random_.chance(1, 144)),
       lists_(1),
       delivered_(machines.size()) {
   for (const auto& machine : machines_)
@@ -34,6 +34,7 @@ AutoOperator::AutoOperator(SimScheduler& scheduler, std::vector<std::unique_ptr<
 }
 
 void AutoOperator::start() {
+  if (is_reckless_) log_.warn("the operator may wipe a majority");
   // The cluster is bootstrapped at about this time.
   if (random_.chance(1, 3))
     scheduler_.after(env::Duration(random_.between(1'500'000'000, 2'600'000'000)), [this] { wipe(); });
@@ -48,6 +49,39 @@ void AutoOperator::act_later() {
   });
 }
 
+void AutoOperator::on_applied(Machine& machine) {
+  if (machine.is_detached() || machine.cluster_id() != cluster_) return;
+  if (!holds_for_lists_in_use([&](const List& list) { return list.contains(&machine); }))
+    unwanted_.insert(machine.id());
+  for (const MemberId id : machine.last_cluster()->removed())
+    if (removed_.insert(id).second) check_removal(id);
+}
+
+void AutoOperator::check_removal(MemberId id) {
+  for (const auto& machine : machines_) {
+    if (machine->id() != id || machine->may_lose_id || machine->is_detached() || unwanted_.contains(id)) continue;
+    // A silent learner makes room for the next one.
+    const auto needs_its_place = [&](const Machine* other) {
+      return other != machine.get() && !promoted_.contains(id) &&
+             (!promoted_.contains(other->id()) || other->may_lose_id);
+    };
+    if (holds_for_lists_in_use([&](const List& list) {
+          return list.contains(machine.get()) && std::ranges::none_of(list, needs_its_place);
+        }))
+      violation_(fmt::format("{} is removed, although it is wanted and has its data", machine->name()));
+  }
+}
+
+void AutoOperator::on_gives_up_id(Machine& machine) {
+  if (removed_.contains(machine.id()) || machine.may_lose_id || machine.cluster_id() != cluster_) return;
+  if (find_loss(machine, machines_)) return;  // nobody can repair it
+  // A new member has lost its first snapshot, or has nobody to ask whether it was removed.
+  const bool has_peers =
+      holds_for_lists_in_use([&](const List& list) { return list.contains(&machine) && list.size() > 1; });
+  if (!machine.last_applied() && (!machine.disk().damage().empty() || !has_peers)) return;
+  violation_(fmt::format("{} gives up its ID, although it is a member and has its data", machine.name()));
+}
+
 void AutoOperator::on_step(const raft::Raft& raft) {
   if (raft.state() != raft::StateType::leader) return;
   for (const auto& machine : machines_) {
@@ -56,15 +90,15 @@ void AutoOperator::on_step(const raft::Raft& raft) {
     if (cluster_ && cluster != cluster_) violation_(fmt::format("{} leads a second cluster", machine->name()));
     cluster_ = cluster;
     last_voters_ = machine->member().info().cluster()->voters();
+    promoted_.insert(last_voters_.begin(), last_voters_.end());
     last_applied_ = machine->member().info().applied();
   }
 }
 
-std::vector<AutoOperator::List> AutoOperator::lists_in_use() const {
-  std::vector<List> lists;
-  for (const Published& each : lists_)
-    if (scheduler_.now() - kListUsedMax < each.replaced) lists.push_back(each.list);
-  return lists;
+bool AutoOperator::holds_for_lists_in_use(absl::FunctionRef<bool(const List&)> condition) const {
+  return std::ranges::all_of(lists_, [&](const Published& each) {
+    return each.replaced <= scheduler_.now() - kListUsedMax || condition(each.list);
+  });
 }
 
 Machine* AutoOperator::most_advanced() const {
@@ -87,12 +121,8 @@ std::vector<MemberId> AutoOperator::current_voters() const {
   return voters;
 }
 
-// A voter that gave up good data doesn't count as lost, because that would excuse a bug.
 bool AutoOperator::has_lost_majority() const {
-  const auto is_intact = [&](MemberId id) {
-    return std::ranges::any_of(machines_,
-                               [id](const auto& each) { return each->id() == id || each->abandoned_ids.contains(id); });
-  };
+  const auto is_intact = [&](MemberId id) { return std::ranges::contains(machines_, id, &Machine::id); };
   const auto lacks_majority = [&](const std::vector<MemberId>& voters) {
     return 2 * std::ranges::count_if(voters, is_intact) <= std::ssize(voters);
   };
@@ -112,10 +142,11 @@ bool AutoOperator::has_majority_without(const Machine* lost) const {
 }
 
 bool AutoOperator::may_lose_data(const Machine& machine) const {
-  if (!cluster_ || !machine.has_had_data()) return true;
+  if (!machine.has_had_data()) return true;
+  if (!cluster_) return is_reckless_ || (wipes_ == 0 && knobs_.members >= 3);
   const auto is_anchor = [&](const Machine* other) { return other != &machine && other->has_had_data(); };
-  return (is_reckless_ || has_majority_without(&machine)) &&
-         std::ranges::all_of(lists_in_use(), [&](const List& list) { return std::ranges::any_of(list, is_anchor); });
+  return (is_reckless_ || has_majority_without(&machine)) && !is_anything_lost(machines_, &machine) &&
+         holds_for_lists_in_use([&](const List& list) { return std::ranges::any_of(list, is_anchor); });
 }
 
 void AutoOperator::mount(Machine& machine, Machine::Volume volume, FaultKind kind) {
@@ -183,7 +214,12 @@ void AutoOperator::list_donor() {
   List list = lists_.back().list;
   const bool is_stranded = std::ranges::any_of(machines_, [this](const auto& each) {
     const bool is_needed = each->is_wanted || std::ranges::count(current_voters(), each->id()) != 0;
-    return is_needed && each->boot_state() == member::Boot::State::repairing && !knows_running_peer(*each, machines_);
+    const bool knows_running_peer = each->last_applied() && each->last_cluster() != nullptr &&
+                                    !has_damaged_database(*each) &&
+                                    std::ranges::any_of(machines_, [&](const auto& peer) {
+                                      return peer->serving() && each->last_cluster()->find(peer->id()) != nullptr;
+                                    });
+    return is_needed && each->boot_state() == member::Boot::State::repairing && !knows_running_peer;
   });
   const Machine* const donor = most_advanced();
   if (donor == nullptr || !is_stranded || std::ranges::any_of(list, &Machine::serving)) return;
@@ -195,6 +231,7 @@ void AutoOperator::publish(List list) {
   std::string text;
   for (const auto& machine : machines_) {
     machine->is_wanted = list.contains(machine.get());
+    if (!machine->is_wanted) unwanted_.insert(machine->id());
     if (machine->is_wanted) text += fmt::format("{}={} ", machine->name(), machine->peer_url());
   }
   log_.warn("the list changes", {{"wanted", text}});

@@ -28,6 +28,10 @@ class AutoOperator {
   void finish();
   // Must be called after each change of a member's raft state.
   void on_step(const raft::Raft& raft);
+  // Must be called after each task of a member's apply executor. Reports a violation for a needless removal.
+  void on_applied(Machine& machine);
+  // Reports a violation unless the cluster has removed the member, or a fault has made it forget its promises.
+  void on_gives_up_id(Machine& machine);
 
   // True if the voters are exactly the desired machines.
   bool settled() const;
@@ -39,6 +43,7 @@ class AutoOperator {
  private:
   using List = std::set<const Machine*>;
 
+  void check_removal(MemberId id);
   void act_later();
   bool may_lose_data(const Machine& machine) const;
   void wipe();
@@ -46,7 +51,7 @@ class AutoOperator {
   void change_list();
   void list_donor();
   void publish(List list);
-  std::vector<List> lists_in_use() const;
+  bool holds_for_lists_in_use(absl::FunctionRef<bool(const List&)> condition) const;
   std::vector<MemberId> current_voters() const;
   Machine* most_advanced() const;
   bool has_majority_without(const Machine* lost) const;
@@ -66,7 +71,10 @@ class AutoOperator {
   std::vector<size_t> delivered_;      // for each machine: the position of its list
   ClusterId cluster_;                  // the first that had a leader
   std::vector<MemberId> last_voters_;  // according to the last leader
+  std::set<MemberId> promoted_;        // the voters of any leader
   Index last_applied_;                 // by the last leader
+  std::set<MemberId> removed_;         // according to any member
+  std::set<MemberId> unwanted_;        // by a list that was in use
   uint64_t wipes_ = 0;
   std::set<FaultKind> injected_;
   bool is_over_ = false;

@@ -7,6 +7,7 @@
 
 #include "apply/alarm_store.h"
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "fmt/format.h"
 #include "sim/data_copies.h"
 #include "sim/peer_traffic.h"
@@ -40,8 +41,11 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
                              invariants_,
                              configurations_,
                              [this](std::string what) { violate(std::move(what)); },
-                             [this](Machine& m, const std::string& message) { on_ended(m, message); },
-                             [this](Machine& m) { on_task(m); },
+                             [this](Machine& m) { on_ended(m); },
+                             [this](Machine& m) {
+                               if (auto_operator_) auto_operator_->on_applied(m);
+                               on_task(m);
+                             },
                              [this](MemberId id) { return find(id); },
                              [this](const std::string& url) { return find_url(url); },
                              [this] { return administrator_->initial_cluster(); },
@@ -55,7 +59,9 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
                                check_voters(raft);
                                on_step(raft);
                              },
-                             /*ends_after_loss=*/!knobs_.config.is_auto()};
+                             /*ends_after_loss=*/!knobs_.config.is_auto(),
+                             [this](Machine& m) { auto_operator_->on_gives_up_id(m); },
+                             std::bind_front(&ClusterRun::on_write, this)};
   for (int i = 0; i < knobs_.machines; ++i)
     machines_.push_back(
         std::make_unique<Machine>(world, Address{static_cast<uint32_t>(i)},
@@ -87,46 +93,120 @@ void ClusterRun::check_voters(const raft::Raft& raft) {
     violate(fmt::format("{:x} may campaign with voters that are two changes old", raft.id().value));
 }
 
-bool ClusterRun::last_voter_is_stranded() const {
-  const auto can_vote = [this](MemberId id) {
-    return std::ranges::any_of(machines_, [id](const auto& each) {
-      return each->id() == id && !each->exits_as_removed() && !(each->serving() && each->member().is_removed(id));
-    });
-  };
-  return std::ranges::any_of(machines_, [&](const auto& last) {
-    if (!last->serving()) return false;
-    const std::vector<MemberId> voters = last->member().info().cluster()->voters();
-    if (voters.size() != 2 || std::ranges::count(voters, last->id()) == 0) return false;
-    const MemberId other = voters[voters.front() == last->id() ? 1 : 0];
-    const auto& log = last->member().node().raft().log();
-    const auto uncommitted = log.entries(log.committed() + 1, UINT64_MAX);
-    return !can_vote(other) && std::any_of(uncommitted->begin(), uncommitted->end(), [&](const raft::Entry& entry) {
-      const auto change = raft::decode_conf_change(entry.data);
-      return entry.type == raft::EntryType::conf_change && change.ok() && change->node_id == other &&
-             change->type == raft::ConfChangeType::remove_node;
-    });
+// The last voter may have lost power before persisting that it is the only one. No leader can tell it (docs/auto.md).
+bool ClusterRun::is_stranded(Machine& last) const {
+  if (!last.serving()) return false;
+  const std::vector<MemberId> voters = last.member().info().cluster()->voters();
+  if (voters.size() != 2 || !std::ranges::contains(voters, last.id())) return false;
+  const MemberId other = voters[voters.front() == last.id() ? 1 : 0];
+  const bool can_vote = std::ranges::any_of(machines_, [other](const auto& each) {
+    return each->id() == other && !each->exits_as_removed() && !(each->serving() && each->member().is_removed(other));
+  });
+  const auto& log = last.member().node().raft().log();
+  const auto uncommitted = log.entries(log.committed() + 1, UINT64_MAX);
+  return !can_vote && std::ranges::any_of(*uncommitted, [&](const raft::Entry& entry) {
+    const auto change = raft::decode_conf_change(entry.data);
+    return entry.type == raft::EntryType::conf_change && change.ok() && change->node_id == other &&
+           change->type == raft::ConfChangeType::remove_node;
   });
 }
 
-// A voter whose disk has lost fsyncs was given up or can't vote, and after a membership change the quorum needs it.
-bool ClusterRun::quorum_needs_lost_voter() const {
-  const auto& best = *std::ranges::max_element(
-      machines_, {}, [](const auto& each) { return each->serving() ? each->member().info().applied() + 1 : Index(0); });
-  if (!best->serving() || std::ranges::none_of(machines_, &Machine::has_lost_fsyncs)) return false;
-  const std::vector<MemberId> voters = best->member().info().cluster()->voters();
+// A voter whose disk has lost fsyncs was given up or must not vote, and a membership change may have made it necessary.
+bool ClusterRun::can_form_quorum() const {
+  if (auto_operator_ && auto_operator_->has_lost_majority()) return false;
+  const membership::RaftCluster* const cluster = newest_cluster(machines_);
+  if (cluster == nullptr) return std::ranges::none_of(machines_, &Machine::is_held_down);
+  const std::vector<MemberId> voters = cluster->voters();
   const auto able = std::ranges::count_if(machines_, [&](const auto& each) {
-    return std::ranges::count(voters, each->id()) != 0 &&
+    return std::ranges::contains(voters, each->id()) && !each->is_held_down &&
            !(each->has_lost_fsyncs && each->serving() && each->member().status().lacks_entries);
   });
-  return 2 * able <= std::ssize(voters);
+  const bool has_lost_voter =
+      std::ranges::any_of(machines_, [](const auto& each) { return each->has_lost_fsyncs || each->is_held_down; });
+  return !has_lost_voter || 2 * able > std::ssize(voters);
 }
 
-bool ClusterRun::cannot_recover() {
-  if (last_voter_is_stranded()) return true;
-  // Otherwise a quorum has had intact disks all along.
-  if (knobs_.between_changes.count() == 0 && !nemesis_->corrupts_all()) return false;
-  report_.lost_data = find_lost_data(machines_);
-  return !report_.lost_data.empty() || quorum_needs_lost_voter();
+void ClusterRun::excuse(Excuse excuse, std::string subject) {
+  log_.warn("excused", {{"excuse", name_of(excuse)}, {"subject", subject}});
+  UsedExcuse used{excuse, std::move(subject)};
+  if (!std::ranges::contains(report_.excuses, used)) report_.excuses.push_back(std::move(used));
+}
+
+bool ClusterRun::is_excused(const Machine& machine) const {
+  return std::ranges::any_of(report_.excuses, [&](const UsedExcuse& each) {
+    return each.subject == machine.name() && is_loss_of_data(each.excuse);
+  });
+}
+
+bool ClusterRun::files_are_intact() {
+  return std::ranges::all_of(part_of_cluster(), [this](size_t i) {
+    Machine& machine = *machines_[i];
+    return !machine.expects_corruption || is_excused(machine) || forget_repaired_damage(machine);
+  });
+}
+
+void ClusterRun::set_aside(Machine& machine) {
+  on_set_aside(machine);
+  machine.is_held_down = true;
+  machine.crash(Machine::Loss::process);
+}
+
+// A member that serves despite its loss must still converge at first. Returns false if nobody has a new excuse.
+bool ClusterRun::excuse_members() {
+  for (const auto& machine : machines_)
+    if (!machine->disk().damage().empty()) forget_repaired_damage(*machine);
+  std::vector<std::pair<Machine*, Excuse>> found;
+  for (const auto& machine : machines_) {
+    if (!machine->id() || machine->is_held_down) continue;
+    if (is_stranded(*machine))
+      found.emplace_back(machine.get(), Excuse::stranded_voter);
+    else if (const std::optional<Excuse> loss = find_loss(*machine, machines_))
+      found.emplace_back(machine.get(), is_excused(*machine) ? Excuse::blocked_by_loss : *loss);
+  }
+  for (const auto& [machine, reason] : found) {
+    excuse(reason, machine->name());
+    if (!machine->serving() || !is_loss_of_data(reason)) set_aside(*machine);
+  }
+  return !found.empty();
+}
+
+// Lets the cluster converge. If it doesn't, tries again without what the excused members can't do.
+void ClusterRun::recover() {
+  for (std::string stuck = converge(); !stuck.empty() && !scheduler_.stopped(); stuck = converge()) {
+    const bool waits = report_.excuses.empty() && !can_form_quorum();
+    for (const auto& machine : machines_)
+      if (waits && machine->serving() && machine->member().status().leads())
+        violate(fmt::format("{} leads, although the quorum is lost", machine->name()));
+    if (waits) excuse(Excuse::lost_quorum, "cluster");
+    if (!waits && !excuse_members()) return violate(std::move(stuck));
+    has_quorum_ = can_form_quorum();
+    if (!has_quorum_) return;
+  }
+}
+
+void ClusterRun::serve_without_minority() {
+  const membership::RaftCluster* const cluster = newest_cluster(machines_);
+  if (cluster == nullptr || scheduler_.stopped()) return;
+  std::vector<Machine*> voters;
+  for (const MemberId id : cluster->voters())
+    if (Machine* const machine = find(id)) voters.push_back(machine);
+  const size_t quorum = cluster->voters().size() / 2 + 1;
+  std::vector<Machine*> minority;
+  while (voters.size() > quorum) {
+    Machine* const machine = voters[scheduler_.random().below(voters.size())];
+    std::erase(voters, machine);
+    minority.push_back(machine);
+    log_.warn("stays down", {{"member", machine->name()}});
+    machine->is_held_down = true;
+    machine->crash(Machine::Loss::power);
+  }
+  if (minority.empty()) return;
+  coverage_probe<"sim.minority_stays_down">();
+  if (const std::string stuck = probe_members(); !stuck.empty()) violate("while a minority is down: " + stuck);
+  for (Machine* const machine : minority) {
+    machine->is_held_down = false;
+    if (machine->in_cluster()) machine->start();
+  }
 }
 
 void ClusterRun::report_coverage() {
@@ -154,7 +234,7 @@ void ClusterRun::report_coverage() {
 std::vector<size_t> ClusterRun::part_of_cluster() const {
   std::vector<size_t> found;
   for (size_t i = 0; i < machines_.size(); ++i)
-    if (machines_[i]->in_cluster() && machines_[i]->is_wanted) found.push_back(i);
+    if (machines_[i]->in_cluster() && machines_[i]->is_wanted && !machines_[i]->is_held_down) found.push_back(i);
   return found;
 }
 
@@ -173,9 +253,10 @@ void ClusterRun::violate(std::string what) {
   scheduler_.stop();
 }
 
-void ClusterRun::on_ended(Machine& machine, const std::string& message) {
+void ClusterRun::on_ended(Machine& machine) {
+  const std::string& message = machine.last_exit().message;
   log_.warn("ended by itself", {{"member", machine.name()}, {"message", message}});
-  if (!nemesis_->excuses(machine, message)) violate(fmt::format("{} ended by itself: {}", machine.name(), message));
+  if (!nemesis_->explains_exit(machine)) violate(fmt::format("{} ended by itself: {}", machine.name(), message));
 }
 
 void ClusterRun::look_for_alarms() {
@@ -208,14 +289,26 @@ void ClusterRun::run_phases() {
     look_for_alarms();
   }
   nemesis_->heal();
+  if (scheduler_.stopped() || scheduler_.now() >= end) return;
+  // Otherwise a quorum may need the minority to repair its data, or to learn who the voters are.
+  const bool is_any_quorum_able =
+      knobs_.between_changes.count() == 0 && std::ranges::none_of(machines_, [](const auto& each) {
+        return each->expects_corruption || each->has_lost_fsyncs;
+      });
+  if (knobs_.keeps_minority_down && is_any_quorum_able) serve_without_minority();
   administrator_->finish();
   if (auto_operator_) auto_operator_->finish();
   run_for(seconds(5));
   stop_clients();
   if (scheduler_.stopped() || scheduler_.now() >= end) return;
-  converge();
+  recover();
+  if (knobs_.keeps_minority_down && !is_any_quorum_able && has_quorum_ && report_.excuses.empty()) {
+    serve_without_minority();
+    recover();
+  }
   look_for_alarms();
   if (!scheduler_.stopped()) judge();
+  scheduler_.run_until(scheduler_.now() + env::Duration(1));  // reports a member that died while it was examined
 }
 
 SimReport ClusterRun::run() {
@@ -239,6 +332,7 @@ SimReport ClusterRun::run() {
   report_.digest = scheduler_.digest();
   // Kill all processes while the objects that their callbacks use still exist.
   for (auto& machine : machines_) machine->crash(Machine::Loss::process);
+  scheduler_.shut_down();
   return report_;
 }
 

@@ -53,22 +53,33 @@ class ClusterRun {
   virtual void stop_clients() = 0;
   // Called after every ten seconds of the phase with faults.
   virtual void look() {}
-  // Called after healing. Runs until the cluster has converged, or reports a violation.
-  virtual void converge() = 0;
+  // Called after healing. Runs until part_of_cluster() has converged and returns "", or describes what is stuck.
+  virtual std::string converge() = 0;
+  // The same, but only until each member has served a write and a read.
+  virtual std::string probe_members() { return ""; }
+  // Called before an excused member is stopped for the rest of the run.
+  virtual void on_set_aside(Machine& machine) {}
   virtual void judge() = 0;
   // Called after each task of a member's apply executor.
   virtual void on_task(Machine& machine) {}
   // Called after each change of a member's raft state.
   virtual void on_step(const raft::Raft& raft) {}
+  // See Machine::World::writes.
+  virtual UniqueFunction<void(const absl::Status&)> on_write(Machine& machine, std::string_view method,
+                                                             const std::string& request) {
+    return {};
+  }
   // Adds the clients' counters to the report and to the digest.
   virtual void report_clients(SimReport& report) = 0;
 
-  // Indices of the machines that belong to the cluster.
+  // Indices of the machines that belong to the cluster, and aren't held down.
   std::vector<size_t> part_of_cluster() const;
-  // True if the injected faults explain why the healed cluster hasn't converged.
-  bool cannot_recover();
+  bool is_excused(const Machine& machine) const;
+  // True if each of these machines has repaired its corruption, or is excused.
+  bool files_are_intact();
   // Must be called when the machine's process has exited on its own.
-  virtual void on_ended(Machine& machine, const std::string& message);
+  virtual void on_ended(Machine& machine);
+  void excuse(Excuse excuse, std::string subject);
   // Records the first violation and ends the run. Later ones are ignored.
   void violate(std::string what);
 
@@ -85,14 +96,18 @@ class ClusterRun {
   std::unique_ptr<Administrator> administrator_;
   std::unique_ptr<AutoOperator> auto_operator_;  // only with --initial-cluster-state=auto
   SimReport report_;
+  bool has_quorum_ = true;  // among the members that aren't set aside
 
  private:
   Machine* find(MemberId id);
   Machine* find_url(const std::string& url);
-  // The last voter may have lost power before persisting that it is the only one. No leader can tell it (docs/auto.md).
   void check_voters(const raft::Raft& raft);
-  bool last_voter_is_stranded() const;
-  bool quorum_needs_lost_voter() const;
+  void recover();
+  bool excuse_members();
+  void set_aside(Machine& machine);
+  bool is_stranded(Machine& last) const;
+  bool can_form_quorum() const;
+  void serve_without_minority();
   void report_coverage();
   // Reports a violation if a member has a CORRUPT alarm: no simulated fault corrupts the backend's data.
   void look_for_alarms();

@@ -1,134 +1,163 @@
 #include "sim/data_copies.h"
 
 #include <algorithm>
+#include <map>
+#include <set>
+#include <string>
 
-#include "backend/lmdb/lmdb_file.h"
-#include "fmt/format.h"
-#include "startup/repair_peers.h"
+#include "backend/compression.h"
+#include "backend/database_file.h"
+#include "base/wire.h"
 #include "wal/segment_scrub.h"
 
 namespace holdfast::sim {
 
 namespace {
 
-bool has_intact_database(SimDisk& disk, const std::string& path) {
-  const auto file = backend::open_database_file(disk, path);
-  return file.ok() && (*file)->corruption_in_other_state().ok() && (*file)->check_pages().ok();
+wire::Field field_of(std::string_view message, uint32_t number) {
+  wire::Reader reader(message);
+  for (wire::Field field; reader.next(field);)
+    if (field.number == number) return field;
+  return {};
 }
 
-// The data of one member.
-struct Copy {
-  Machine& machine;
-  std::unique_ptr<SimDisk> disk;
-  startup::LocalData data;
-  bool can_send_snapshot;
+// A reader that has passed corruption trusts records only if a sync point follows them. So the records between two sync
+// points are damaged together. wal/record.h describes the format.
+struct WalDamage {
+  explicit WalDamage(Machine& machine) {
+    for (const std::string& path : machine.disk().files_under(machine.wal_dir()))
+      if (path.ends_with(".wal")) add_segment(machine.disk().peek_undamaged(path));
+  }
 
-  // True if the member's Raft log has all entries that the other member hasn't applied.
-  bool has_in_memory(const cluster::LogSummary& other) const {
-    if (!machine.serving()) return false;
-    const raft::Log& log = machine.member().node().raft().log();
-    return log.first_index() <= other.committed.index + 1 && log.term_or_zero(other.last.index) == other.last.term;
+  void add_segment(const std::pair<std::string, std::set<uint64_t>>& file) {
+    constexpr uint32_t kType = 1, kData = 3, kTerm = 2, kIndex = 3;
+    constexpr uint64_t kEntry = 2, kCrc = 4, kLengthBytes = 8, kLengthBits = 56;
+    const auto& [bytes, corrupt] = file;
+    std::vector<raft::EntryId> batch;
+    uint64_t begin = 0, at = 0;  // of the previous sync point, and of the next record
+    const auto end_batch = [&](uint64_t end) {
+      const bool is_damaged = corrupt.lower_bound(begin) != corrupt.lower_bound(end);
+      (is_damaged ? damaged : intact).insert(batch.begin(), batch.end());
+      batch.clear();
+      return is_damaged;
+    };
+    bool is_last_batch_damaged = false;
+    while (at + kLengthBytes <= bytes.size()) {
+      const uint64_t frame = wire::read_le64(&bytes[at]), size = frame & ((uint64_t{1} << kLengthBits) - 1);
+      if (size == 0 || at + kLengthBytes + size > bytes.size()) break;
+      const std::string_view record = std::string_view(bytes).substr(at + kLengthBytes, size),
+                             data = field_of(record, kData).bytes;
+      const uint64_t type = field_of(record, kType).varint,
+                     next = at + kLengthBytes + size + (frame >> kLengthBits & 7);
+      if (type == kEntry) batch.push_back({Term(field_of(data, kTerm).varint), Index(field_of(data, kIndex).varint)});
+      if (type == kCrc && !data.empty()) {
+        is_last_batch_damaged = end_batch(next);
+        begin = at;
+      }
+      at = next;
+    }
+    has_damaged_end = end_batch(UINT64_MAX) || is_last_batch_damaged;
   }
-  // A machine without an ID, such as one with a copy of another member's volume, supplies no data for repairs.
-  bool supplies_repairs() const { return static_cast<bool>(machine.id()); }
-  bool has_record(const std::string& key) const {
-    if (!supplies_repairs()) return false;
-    const auto file = backend::open_corrupt_lmdb_file(*disk, machine.database_path());
-    const auto cursor = file.ok() ? (*file)->cursor_near(backend::Bucket::key, key) : nullptr;
-    return cursor != nullptr && cursor->next().value_or(false) && cursor->key() == key;
-  }
+
+  std::set<raft::EntryId> damaged, intact;
+  bool has_damaged_end = false;
 };
 
-bool has_snapshot_at(const std::vector<Copy>& copies, Index index) {
-  return std::ranges::any_of(
-      copies, [index](const Copy& each) { return each.can_send_snapshot && each.data.summary.applied >= index; });
-}
-
-std::string find_lost_entry(const Copy& own, const std::vector<Copy>& copies, const Copy& newest) {
-  const cluster::LogSummary& log = own.data.summary;
-  if (own.data.log.corruption.ok()) return "";
-  if (log.end > wal::LogEnd::torn) {
-    const std::set<MemberId>& voters = newest.data.summary.voters;
-    size_t present = 0, certain = 0, witnessed = 0;
-    for (const Copy& each : copies) {
-      if (!voters.contains(each.machine.id())) continue;
-      ++present;
-      witnessed +=
-          !each.machine.serving() && !each.data.lacks_entries && each.data.summary.end == wal::LogEnd::truncated;
-      certain += (each.machine.serving() ? !each.machine.member().status().lacks_entries
-                                         : each.data.summary.end <= wal::LogEnd::torn && !each.data.lacks_entries);
-    }
-    if (present < voters.size() || (2 * certain < voters.size() && (certain + witnessed < present || present == 1)) ||
-        voters.empty())
-      return "the end of the WAL";
-  }
-  if (std::ranges::any_of(copies, [&](const Copy& each) { return each.has_in_memory(log); })) return "";
-  wal::LogFragments all = own.data.log.fragments;
-  Index missing;
-  for (bool has_grown = true; std::exchange(has_grown, false);) {
-    missing = all.trace(log.committed, log.last).missing;
-    for (const Copy& each : copies) {
-      if (!each.supplies_repairs()) continue;
-      has_grown |= all.merge(wal::read_fragments(*each.disk, each.machine.wal_dir(), Index(1), missing, SIZE_MAX)
-                                 .value_or(wal::LogFragments()));
-    }
-  }
-  const bool has_leader = std::ranges::any_of(
-      copies, [](const Copy& each) { return each.can_send_snapshot && each.machine.member().status().leads(); });
-  return !missing || has_leader || has_snapshot_at(copies, missing) ? "" : fmt::format("entry {}", missing.value);
-}
-
-// True if only pages of the bucket `key` are corrupt, and another member in the same state of compaction can read each
-// lost range.
-bool has_copies_of_pages(const Copy& own, const std::vector<Copy>& copies) {
-  using backend::Bucket;
-  const auto file = backend::open_corrupt_lmdb_file(*own.disk, own.machine.database_path());
-  if (!file.ok() || own.data.applied.metadata.index < own.data.log.snapshot.index) return false;
-  for (size_t bucket = 1; bucket < backend::kBucketCount; ++bucket)
-    if (!(*file)->for_each(static_cast<Bucket>(bucket), [](const auto&) { return absl::OkStatus(); }).ok())
-      return false;
-  const auto compacted = (*file)->get(Bucket::meta, backend::kFinishedCompactKey);
-  const auto can_read = [&](const Copy& other, const std::string& from, std::string_view to) {
-    const auto donor = backend::open_corrupt_lmdb_file(*other.disk, other.machine.database_path());
-    if (!donor.ok() || !other.supplies_repairs() ||
-        (*donor)->get(Bucket::meta, backend::kScheduledCompactKey) != compacted ||
-        (*donor)->get(Bucket::meta, backend::kFinishedCompactKey) != compacted)
-      return false;
-    const auto cursor = (*donor)->cursor_near(Bucket::key, from);
-    while (cursor->next().value_or(false))
-      if (cursor->key() >= to) return true;
-    return false;
+// Returns the key of the revision whose value contains all of the damage. lmdb_tree.cc describes the format.
+std::optional<std::string> find_damaged_value(const DiskDamage& damage) {
+  constexpr size_t kType = 10, kLower = 12, kFirstSlot = 16, kLeaf = 2, kFlags = 4, kKeySize = 6, kNodeBytes = 8;
+  const std::string_view page = damage.page_before;
+  const auto number = [&](size_t at) -> size_t {
+    return at + 8 <= page.size() ? wire::read_le64(&page[at]) & 0xffff : 0;
   };
-  std::string last;
-  int gaps = 0;
-  bool is_in_gap = false;
-  const std::string first(1, '\0');  // with a lower bound, the cursor doesn't compare the digest
-  const auto cursor = (*file)->cursor_near(Bucket::key, first);
-  for (absl::StatusOr<bool> more = cursor->next(); more.value_or(true); more = cursor->next()) {
-    if (is_in_gap && more.ok() &&
-        std::ranges::none_of(copies, [&](const Copy& each) { return can_read(each, last, cursor->key()); }))
-      return false;
-    is_in_gap = !more.ok();
-    gaps += is_in_gap;
-    if (more.ok()) last = cursor->key();
+  if (damage.is_unreadable || number(kType) != kLeaf) return std::nullopt;
+  const size_t begin = damage.offset % kPageBytes;
+  for (size_t slot = kFirstSlot; slot < std::min(number(kLower), page.size()); slot += 2) {
+    const size_t node = number(slot), value = node + kNodeBytes + number(node + kKeySize);
+    if (number(node + kFlags) != 0 || begin < value || begin + damage.size > value + number(node)) continue;
+    std::string_view key = page.substr(node + kNodeBytes, number(node + kKeySize));
+    backend::take_original_size(key);
+    if (key.size() >= backend::kRevisionKeyBytes && key[8] == '_') return std::string(key);
   }
-  return gaps != 0 && !is_in_gap;
+  return std::nullopt;
 }
 
-std::string find_lost_record(const Copy& own, const std::vector<Copy>& copies) {
-  const Index snapshot = own.data.log.snapshot.index;
-  if (has_intact_database(*own.disk, own.machine.database_path()) && own.data.applied.metadata.index >= snapshot)
-    return "";
-  if (own.machine.serving() && own.machine.member().backend()->corruption().structure().ok()) {
-    for (const std::string& key : own.machine.member().backend()->corruption().records())
-      if (std::ranges::none_of(copies, [&](const Copy& each) { return each.has_record(key); })) return "a record";
-    return "";
+struct DatabaseDamage {
+  explicit DatabaseDamage(Machine& machine) {
+    for (const DiskDamage& each : machine.disk().damage()) {
+      if (!each.path.empty() && each.path != machine.database_path()) continue;
+      if (const auto key = find_damaged_value(each))
+        values.insert(*key);
+      else
+        has_damaged_pages = true;
+    }
   }
-  if (has_copies_of_pages(own, copies)) return "";
-  // The corruption may be in state that changes, which only a snapshot can replace.
-  return has_snapshot_at(copies, own.machine.serving() ? own.data.summary.applied : std::max(snapshot, Index(1)))
-             ? ""
-             : "a page";
+  bool empty() const { return values.empty() && !has_damaged_pages; }
+
+  std::set<std::string> values;  // by their keys
+  bool has_damaged_pages = false;
+};
+
+// Returns a record unless the damage may have hit it.
+std::optional<std::string> read_undamaged(Machine& machine, backend::Bucket bucket, const std::string& key) {
+  if (const DatabaseDamage damage(machine); damage.has_damaged_pages || damage.values.contains(key))
+    return std::nullopt;
+  const std::unique_ptr<SimDisk> disk = machine.disk().clone(0);
+  const auto file = backend::open_database_file(*disk, machine.database_path());
+  const auto cursor = file.ok() ? (*file)->cursor_near(bucket, key) : nullptr;
+  if (cursor == nullptr || !cursor->next().value_or(false) || cursor->key() != key) return std::nullopt;
+  return std::string(cursor->value());
+}
+
+bool can_send_snapshot(Machine& machine, Index needed) {
+  if (!machine.serving() || has_damaged_database(machine)) return false;
+  const MemberId leader = machine.member().info().leader();
+  return machine.last_applied() >= needed || leader == machine.id() ||
+         (leader && machine.member().node().raft().log().last_index() >= needed);
+}
+
+// Every voter must report its log, and half of them must know where theirs ends (docs/corruption.md).
+bool can_recover_wal_end(const membership::RaftCluster& cluster, const std::vector<Machine*>& others, MemberId self) {
+  size_t certain = 0;
+  for (const MemberId id : cluster.voters()) {
+    if (id == self) continue;
+    const auto voter = std::ranges::find(others, id, &Machine::id);
+    if (voter == others.end() || (*voter)->last_cluster() == nullptr) return false;  // it can't join without a leader
+    certain += !(*voter)->has_lost_fsyncs && !has_damaged_wal_end(**voter);
+  }
+  return 2 * certain >= cluster.voters().size();
+}
+
+std::optional<Excuse> find_loss_in_wal(Machine& machine, const std::vector<Machine*>& others,
+                                       const membership::RaftCluster* cluster) {
+  WalDamage wal(machine);
+  if ((wal.has_damaged_end || (machine.has_lost_fsyncs && !machine.serving())) &&
+      (cluster == nullptr || !can_recover_wal_end(*cluster, others, machine.id())))
+    return Excuse::lost_wal_end;
+  if (wal.damaged.empty()) return std::nullopt;
+  if (const auto stored = read_undamaged(machine, backend::Bucket::meta, std::string(backend::kConsistentIndexKey)))
+    std::erase_if(wal.damaged,
+                  [&](raft::EntryId entry) { return entry.index.value <= wire::read_be64(stored->data()); });
+  for (Machine* const other : others) {
+    if (wal.damaged.empty()) break;
+    const WalDamage theirs(*other);
+    std::erase_if(wal.damaged, [&](raft::EntryId entry) {
+      return theirs.intact.contains(entry) || can_send_snapshot(*other, entry.index);
+    });
+  }
+  return wal.damaged.empty() ? std::nullopt : std::optional(Excuse::lost_entry);
+}
+
+std::optional<Excuse> find_loss_in_database(Machine& machine, const std::vector<Machine*>& others) {
+  const DatabaseDamage damage(machine);
+  if (std::ranges::any_of(others, [&](Machine* other) { return can_send_snapshot(*other, machine.last_applied()); }))
+    return std::nullopt;
+  if (damage.has_damaged_pages) return Excuse::lost_page;
+  for (const std::string& key : damage.values)
+    if (std::ranges::none_of(
+            others, [&](Machine* other) { return read_undamaged(*other, backend::Bucket::key, key).has_value(); }))
+      return Excuse::lost_record;
+  return std::nullopt;
 }
 
 }  // namespace
@@ -137,51 +166,55 @@ bool has_intact_files(Machine& machine) {
   const std::unique_ptr<SimDisk> disk = machine.disk().clone(0);
   for (uint64_t sequence = 0;;) {
     const auto scrub = wal::SegmentScrub::open(*disk, machine.wal_dir(), machine.config().witness_path(), sequence);
-    if (scrub.ok() && *scrub == nullptr) return has_intact_database(*disk, machine.database_path());
+    if (scrub.ok() && *scrub == nullptr) break;
     if (!scrub.ok() || !(*scrub)->step(SIZE_MAX).ok()) return false;
     sequence = (*scrub)->sequence() + 1;
   }
+  const auto file = backend::open_database_file(*disk, machine.database_path());
+  return file.ok() && (*file)->corruption_in_other_state().ok() && (*file)->check_pages().ok();
 }
 
-bool knows_running_peer(Machine& machine, const std::vector<std::unique_ptr<Machine>>& machines) {
-  NullLogger quiet;
-  env::NullMetrics metrics;
-  const auto data =
-      startup::read_local_data({*machine.disk().clone(0), machine.clock(), quiet, metrics}, machine.config());
-  return data.ok() && std::ranges::any_of(machines, [&](const auto& each) {
-           return each->serving() && std::ranges::count(data->peer_urls, each->peer_url()) != 0;
-         });
+bool forget_repaired_damage(Machine& machine) {
+  if (!machine.serving() || !machine.member().backend()->corruption().empty() || !has_intact_files(machine))
+    return false;
+  std::map<std::string, bool> is_repaired = {{machine.database_path(), true}};  // a file may be damaged many times
+  machine.disk().forget_damage([&](const DiskDamage& each) {
+    const auto [file, is_new] = is_repaired.try_emplace(each.path);
+    if (is_new) file->second = machine.disk().peek_undamaged(each.path).second.empty();
+    return file->second;
+  });
+  return true;
 }
 
-std::string find_lost_data(const std::vector<std::unique_ptr<Machine>>& machines) {
-  NullLogger quiet;
-  env::NullMetrics metrics;
-  std::vector<Copy> copies;
-  for (const auto& machine : machines) {
-    if (!machine->in_cluster()) continue;
-    std::unique_ptr<SimDisk> disk = machine->disk().clone(0);
-    auto data = startup::read_local_data({*disk, machine->clock(), quiet, metrics}, machine->config());
-    if (absl::IsDataLoss(data.status()) && machine->expects_corruption) return "the ID of " + machine->name();
-    if (!data.ok()) continue;
-    // Later corruption may have erased records that the member has seen, and can't account for.
-    if (const auto* repair = machine->repairing()) data->summary.end = std::max(data->summary.end, repair->log_end());
-    const bool can_send = machine->serving() && has_intact_database(*disk, machine->database_path());
-    copies.push_back({*machine, std::move(disk), *std::move(data), can_send});
-  }
-  const auto newest = std::ranges::max_element(copies, {}, [](const Copy& each) { return each.data.summary.applied; });
-  if (newest == copies.end()) return "";
-  std::vector<Copy> members;
-  const std::set<MemberId> removed = newest->data.removed;
-  for (Copy& each : copies)
-    if (!removed.contains(each.data.self.node_id) || &each == &*newest) members.push_back(std::move(each));
-  const Copy& best = *std::ranges::max_element(members, {}, [](const Copy& each) { return each.data.summary.applied; });
-  for (const Copy& own : members) {
-    if (!own.machine.expects_corruption) continue;
-    std::string lost = own.machine.serving() ? "" : find_lost_entry(own, members, best);
-    if (lost.empty()) lost = find_lost_record(own, members);
-    if (!lost.empty()) return fmt::format("{} of {}", lost, own.machine.name());
-  }
-  return "";
+bool has_damaged_database(Machine& machine) { return !DatabaseDamage(machine).empty(); }
+
+bool has_damaged_wal_end(Machine& machine) { return WalDamage(machine).has_damaged_end; }
+
+const membership::RaftCluster* newest_cluster(const std::vector<std::unique_ptr<Machine>>& machines) {
+  const Machine* newest = nullptr;
+  for (const auto& each : machines)
+    if (each->id() && each->last_cluster() != nullptr &&
+        (newest == nullptr || each->last_applied() > newest->last_applied()))
+      newest = each.get();
+  return newest != nullptr ? newest->last_cluster() : nullptr;
+}
+
+std::optional<Excuse> find_loss(Machine& machine, const std::vector<std::unique_ptr<Machine>>& machines,
+                                const Machine* without) {
+  if (machine.disk().damage().empty()) return std::nullopt;
+  const membership::RaftCluster* const cluster = newest_cluster(machines);
+  std::vector<Machine*> others;
+  for (const auto& each : machines)
+    if (each.get() != &machine && each.get() != without && each->id() && !each->is_held_down && !each->is_detached() &&
+        (cluster == nullptr || !cluster->is_removed(each->id())))
+      others.push_back(each.get());
+  return find_loss_in_wal(machine, others, cluster).or_else([&] { return find_loss_in_database(machine, others); });
+}
+
+bool is_anything_lost(const std::vector<std::unique_ptr<Machine>>& machines, const Machine* without) {
+  return std::ranges::any_of(machines, [&](const auto& each) {
+    return each.get() != without && find_loss(*each, machines, without) && !forget_repaired_damage(*each);
+  });
 }
 
 }  // namespace holdfast::sim

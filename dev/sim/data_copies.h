@@ -1,11 +1,12 @@
-// These functions inspect the disks of a simulated cluster, to decide whether it should have repaired its corruption.
-// They read clones of the disks, so they don't influence the run.
+// These functions decide which data the injected corruption may have left without a copy. They use the disks' own
+// record of that corruption, and none of the code that salvages or repairs data. They don't influence the run.
 #pragma once
 
 #include <memory>
-#include <string>
+#include <optional>
 #include <vector>
 
+#include "sim/excuses.h"
 #include "sim/machine.h"
 
 namespace holdfast::sim {
@@ -13,10 +14,21 @@ namespace holdfast::sim {
 // True if the machine's database and the durable part of its WAL pass verification.
 bool has_intact_files(Machine& machine);
 
-// Names data that a member needs and that no disk has an intact copy of. Returns "" if there is none.
-std::string find_lost_data(const std::vector<std::unique_ptr<Machine>>& machines);
+// Removes the corruption of the WAL and the database from the disk's record if the member has repaired all of it.
+// Returns false if it hasn't. A verification that overlooks something can thus only make the checks stricter.
+bool forget_repaired_damage(Machine& machine);
 
-// True if the machine's data, or the member list with which it started, names a machine that is serving.
-bool knows_running_peer(Machine& machine, const std::vector<std::unique_ptr<Machine>>& machines);
+bool has_damaged_database(Machine& machine);
+// True if the last records of the WAL are corrupt, so that the member can't know what it has promised.
+bool has_damaged_wal_end(Machine& machine);
+
+// Returns the members according to the machine that has applied the most, or null.
+const membership::RaftCluster* newest_cluster(const std::vector<std::unique_ptr<Machine>>& machines);
+
+// Names what `machine` has lost and no other member is known to have. If there is nothing, it must repair itself.
+std::optional<Excuse> find_loss(Machine& machine, const std::vector<std::unique_ptr<Machine>>& machines,
+                                const Machine* without = nullptr);
+// True if a member would have such a loss if `without` were gone. It may be null.
+bool is_anything_lost(const std::vector<std::unique_ptr<Machine>>& machines, const Machine* without);
 
 }  // namespace holdfast::sim

@@ -49,6 +49,7 @@ void DiskNode::write(uint64_t offset, std::string_view data) {
   allocate(offset, data.size());
   bad_sectors.erase(bad_sectors.lower_bound(offset / kSectorBytes),
                     bad_sectors.upper_bound((offset + data.size() - 1) / kSectorBytes));
+  flipped.erase(flipped.lower_bound(offset), flipped.lower_bound(offset + data.size()));
   if (offset < mirror.size()) std::memcpy(&mirror[offset], data.data(), std::min(data.size(), mirror.size() - offset));
   while (!data.empty()) {
     const uint64_t i = offset / kPageBytes;
@@ -64,6 +65,7 @@ void DiskNode::write(uint64_t offset, std::string_view data) {
 void DiskNode::resize(uint64_t new_size) {
   if (new_size < size) {
     bad_sectors.erase(bad_sectors.lower_bound((new_size + kSectorBytes - 1) / kSectorBytes), bad_sectors.end());
+    flipped.erase(flipped.lower_bound(new_size), flipped.end());
     const uint64_t first_gone = (new_size + kPageBytes - 1) / kPageBytes;
     for (uint64_t i = first_gone; i < pages.size(); ++i) {
       if (pages[i]) dirty_pages.insert(i);
@@ -167,6 +169,8 @@ void DiskNode::crash(Random& random, Unsynced unsynced) {
 }
 
 void DiskNode::flip_bits(uint64_t offset, uint8_t bits) {
+  flipped[offset] ^= bits;
+  if (flipped[offset] == 0) flipped.erase(offset);
   const uint64_t i = offset / kPageBytes;
   const bool same = page(pages, i) == page(durable_pages, i);
   char& byte = own_page(pages, i)[offset % kPageBytes];

@@ -56,8 +56,9 @@ struct DiskNode {
   std::set<uint64_t> dirty_pages;      // pages whose current and durable contents may differ
   std::set<uint64_t> forgotten_pages;  // also differ, but a failed fsync marked them clean: no later fsync writes them
 
-  std::set<uint64_t> holes;        // pages that occupy no space
-  std::set<uint64_t> bad_sectors;  // reading them fails with EIO, until they are written
+  std::set<uint64_t> holes;             // pages that occupy no space
+  std::set<uint64_t> bad_sectors;       // reading them fails with EIO, until they are written
+  std::map<uint64_t, uint8_t> flipped;  // by offset: the bits that flip_bits() has changed, until they are written
   const void* lock_holder = nullptr;
   std::span<char> mirror;  // is kept equal to the current contents, as far as it reaches
 

@@ -44,6 +44,14 @@ Records records_of(Engine::Reader& reader) {
   return all;
 }
 
+void write_changes(Engine::Writer& writer, const Records& before, const Records& after) {
+  for (const auto& [id, value] : before)
+    if (!after.contains(id)) writer.erase(id.first, id.second);
+  for (const auto& [id, value] : after)
+    if (const auto old = before.find(id); old == before.end() || old->second != value)
+      writer.put(id.first, id.second, value);
+}
+
 class EngineRun {
  public:
   explicit EngineRun(const SimOptions& options) : random_(options.seed), disk_(random_.next()), traces_(options.trace) {
@@ -76,6 +84,8 @@ class EngineRun {
   void fill_disk();
   void delete_many_keys_on_full_disk();
   void flip_meta_page();
+  void corrupt_page(SimDisk& disk, const std::string& earlier);
+  void write_to_corrupt_copies();
 
   Random random_;
   SimDisk disk_;
@@ -132,13 +142,7 @@ void EngineRun::commit(Records next) {
   next_ = std::move(next);
   absl::Status status;
   do {
-    status = engine_->commit([&](Engine::Writer& writer) {
-      for (const auto& [id, value] : records_)
-        if (!next_.contains(id)) writer.erase(id.first, id.second);
-      for (const auto& [id, value] : next_)
-        if (const auto old = records_.find(id); old == records_.end() || old->second != value)
-          writer.put(id.first, id.second, value);
-    });
+    status = engine_->commit([&](Engine::Writer& writer) { write_changes(writer, records_, next_); });
   } while (absl::IsResourceExhausted(status) && engine_->make_space());
   expect_ok(status, "commit");
   before_ = std::exchange(records_, next_);
@@ -280,6 +284,49 @@ void EngineRun::flip_meta_page() {
   commit(records_);  // so that both meta pages have known records
 }
 
+void EngineRun::corrupt_page(SimDisk& disk, const std::string& earlier) {
+  constexpr uint64_t kLastPageOffset = 136, kHeaderBytes = 32;
+  const uint64_t pages = wire::read_le64(disk.peek(options_.path, kLastPageOffset, 8).data()) + 1;
+  const uint64_t page = random_.below(pages) * kPageBytes, kind = random_.below(4);
+  const uint64_t offset = page + (kind == 1 ? random_.below(kHeaderBytes)
+                                            : kPageBytes - 1 - random_.below(kPageBytes >> 2 * random_.below(3)));
+  note(fmt::format("corruption {} at byte {} of page {}", kind, offset - page, page / kPageBytes));
+  if (kind != 0)
+    disk.flip_bit(options_.path, offset, static_cast<int>(random_.below(8)));
+  else if (page >= 2 * kPageBytes && page + kPageBytes <= earlier.size())
+    disk.overwrite(options_.path, page, earlier.substr(page, kPageBytes));
+}
+
+// The engine may fail in any way, but must not let LMDB crash or assert. A large database isn't verified at startup.
+void EngineRun::write_to_corrupt_copies() {
+  constexpr int kCopies = 60, kCommits = 8;
+  while (!readers_.empty()) end_read();
+  commit({});
+  expect_ok(engine_->defragment(), "defragment");
+  std::string earlier;
+  for (uint64_t commits = 2 + random_.below(8); commits > 0; --commits) {
+    if (earlier.empty() || random_.chance(1, 3)) earlier = disk_.peek(options_.path, 0, SIZE_MAX);
+    const uint64_t puts = random_.below(20);
+    commit(changed(records_, puts, random_.below(10)));
+  }
+  backend::LmdbOptions options = options_;
+  options.verified_bytes = 0;
+  for (int copy = 0; copy < kCopies; ++copy) {
+    const std::unique_ptr<SimDisk> disk = disk_.clone(0);
+    const bool is_running = random_.chance(1, 2);
+    if (!is_running) corrupt_page(*disk, earlier);
+    const auto engine = backend::open_lmdb_engine(options, *disk, process_, log_);
+    if (is_running) corrupt_page(*disk, earlier);
+    Records records = records_;
+    for (int i = 0; i < kCommits && engine.ok(); ++i) {
+      const uint64_t puts = random_.below(8);
+      Records next = changed(records, puts, random_.below(records.size() + 1));
+      if (!(*engine)->commit([&](Engine::Writer& writer) { write_changes(writer, records, next); }).ok()) break;
+      records = std::move(next);
+    }
+  }
+}
+
 SimReport EngineRun::run() {
   static constexpr Step kFaults[] = {&EngineRun::cut_power, &EngineRun::fill_disk, &EngineRun::flip_meta_page};
   disk_.set_faults(kLargeDisk);
@@ -293,6 +340,7 @@ SimReport EngineRun::run() {
     }
     if (random_.chance(1, 4)) delete_many_keys_on_full_disk();
     cut_power();
+    write_to_corrupt_copies();
   } catch (const ProcessDied& died) {
     report_.violation = "engine: " + died.message;
   }

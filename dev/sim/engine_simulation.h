@@ -3,6 +3,7 @@
 //
 // In a cluster simulation, a member with such a fault may exit or fetch a peer's database, and the run still passes.
 // Here the engine itself must cope: a delete must commit on a full disk, and one intact meta page must be enough.
+// At the end, it writes to copies of the file with other corruption, which must not make LMDB abort.
 #pragma once
 
 #include "sim/simulation.h"

@@ -22,7 +22,7 @@ T pick(Random& random, std::initializer_list<T> choices) {
   return choices.begin()[random.below(choices.size())];
 }
 
-std::string name_of(int machine) { return fmt::format("m{}", machine); }
+std::string machine_name(int machine) { return fmt::format("m{}", machine); }
 std::string peer_url_of(int machine) { return fmt::format("http://10.0.0.{}:2380", machine + 1); }
 
 void draw_settings(Random& random, Knobs& knobs) {
@@ -36,7 +36,7 @@ void draw_settings(Random& random, Knobs& knobs) {
   // In some runs members never take snapshots. In most, they take them so often that an isolated member needs one.
   c.snapshot_count = pick<uint64_t>(random, {5, 5, 10, 20, 50, 100, 1'000'000'000});
   c.snapshot_catchup_entries = pick<uint64_t>(random, {1, 5, 20, 100, 1'000});
-  c.wal_segment_bytes = pick<uint64_t>(random, {8'192, 65'536, 1 << 20, kSegmentBytesMax});
+  c.wal_segment_bytes = pick<uint64_t>(random, {28'672, 65'536, 1 << 20, kSegmentBytesMax});
   c.wal_zero_ahead_bytes = std::min<uint64_t>(c.wal_segment_bytes / 8, 16'384);
   c.max_wals = pick(random, {1, 5});
   c.max_snapshots = pick(random, {1, 5});
@@ -136,6 +136,40 @@ void draw_quota(Random& random, Knobs& knobs) {
   knobs.config.space_check_interval = milliseconds(pick(random, {200, 1'000}));
 }
 
+void draw_limits(Random& random, Knobs& knobs) {
+  limits::Limits& limits = knobs.config.limits;
+  const auto lower = [&](limits::Limit& limit, std::initializer_list<uint64_t> values) {
+    if (random.chance(1, 4)) limit.value = pick(random, values);
+  };
+  lower(limits.index_memory, {40'000, 100'000});
+  lower(limits.login_memory, {16 << 10, 64 << 10});
+  lower(limits.auth_memory, {64 << 10});
+  lower(limits.hashed_password_cost, {auth::kMinBcryptCost});
+  lower(limits.value_copies, {1, 8});
+  lower(limits.txn_copied_bytes, {1, 10'000});
+  lower(limits.txn_repeated_keys, {1, 1'000});
+  lower(limits.open_snapshots, {1});
+  lower(limits.snapshot_pause_seconds, {1});
+  lower(limits.alarms, {1, 8});
+  if (!random.chance(1, 12)) return;
+  ClientKnobs& clients = knobs.clients;
+  clients.churn_rounds = 100;
+  clients.keys = std::min(clients.keys, 30);
+  clients.big_value_ppm = 0;
+  clients.stalls_a_watcher = random.chance(1, 2);
+  limits.compaction_delay_ms = limits::Limits().compaction_delay_ms;
+  limits.index_memory.value = clients.stalls_a_watcher ? 150'000 : limits::Limits().index_memory.value;
+  knobs.config.quota_backend_bytes = clients.stalls_a_watcher && random.chance(1, 2) ? 0 : 400'000;
+  knobs.config.quota_like_etcd = false;
+  knobs.config.space_check_interval = milliseconds(200);
+  knobs.config.catches_up_from_files = true;
+  knobs.between_faults = std::max<env::Duration>(knobs.between_faults, seconds(3));
+  if (random.chance(1, 2)) return;
+  // The leader keeps its entries in memory, so a follower that returns gets no snapshot.
+  knobs.config.snapshot_count = 1'000'000'000;
+  knobs.config.thresholds = {};
+}
+
 void draw_watches(Random& random, Knobs& knobs) {
   knobs.clients.fragment_bytes_max = pick<size_t>(random, {50, 200, 2'000, 200'000});
   if (!random.chance(1, 10)) return;
@@ -173,11 +207,11 @@ void draw_tokens(Random& random, cluster::MemberConfig& config) {
 
 cluster::MemberConfig config_of(const Knobs& knobs, int machine) {
   cluster::MemberConfig config = knobs.config;
-  config.name = name_of(machine);
+  config.name = machine_name(machine);
   config.data_dir = "/data";
   config.advertise_peer_urls = {peer_url_of(machine)};
   config.advertise_client_urls = {fmt::format("http://10.0.0.{}:2379", machine + 1)};
-  for (int i = 0; i < knobs.members; ++i) config.initial_cluster[name_of(i)] = {peer_url_of(i)};
+  for (int i = 0; i < knobs.members; ++i) config.initial_cluster[machine_name(i)] = {peer_url_of(i)};
   if (!knobs.leader_priorities.empty()) config.leader_priority = knobs.leader_priorities[static_cast<size_t>(machine)];
   return config;
 }

@@ -32,6 +32,9 @@ struct ClientKnobs {
   uint32_t replacing_txn_ppm = 0;  // of txns: they also delete all keys from one on, even those that they put
   // An operator occasionally defragments members, and frees space when the NOSPACE alarm is raised.
   bool has_operator = false;
+  // Another client repeats this: it creates many keys, deletes them and compacts. So there is never much data.
+  int churn_rounds = 0;
+  bool stalls_a_watcher = false;  // it watches all keys, and reads nothing until the faults end
   size_t value_bytes_max = 64;
   uint32_t big_value_ppm = 0;  // of puts
   size_t big_value_bytes = 100'000;
@@ -63,6 +66,7 @@ struct Knobs {
   bool refused_dials = false;            // connections to a dead process are refused (peer_traffic.h)
   bool clock_faults = true;              // clocks may jump or run at a wrong rate
   bool detects_stalls = false;           // members run jobs::StallMonitor
+  bool keeps_minority_down = false;      // after the faults, until the others have served requests
   bool busy_io_threads = false;          // at times, each turn of an I/O thread's event loop takes long
 };
 
@@ -71,6 +75,10 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos);
 
 // Draws the quota, and adds the operator that a Workload needs with one.
 void draw_quota(Random& random, Knobs& knobs);
+
+// Draws the other limits of limits/limit_table.h that apply below the transport layer. In some runs, adds a client that
+// passes several times the quota and the index limit through the database.
+void draw_limits(Random& random, Knobs& knobs);
 
 // Draws the size of fragments and the number of scans. Some runs get many watchers on busy I/O threads, so that they
 // fall behind.

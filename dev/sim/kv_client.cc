@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "api/failover.h"
 #include "base/errors.h"
 #include "rpc.pb.h"
 
@@ -246,6 +247,7 @@ Outcome outcome_of(const KvOp& op, const absl::Status& status) {
   if (status.ok()) return Outcome::ok;
   if (is(status, EtcdError::compacted)) return Outcome::compacted;
   if (is(status, EtcdError::future_rev)) return Outcome::future_revision;
+  if (status == api::try_elsewhere()) return Outcome::refused;
   for (const EtcdError refusal :
        {EtcdError::too_many_requests, EtcdError::request_too_large, EtcdError::lease_not_found,
         EtcdError::not_supported_for_learner, EtcdError::duplicate_key, EtcdError::permission_denied,

@@ -242,7 +242,7 @@ class LeaseSimulation final : public ClusterRun {
     workload_->stop();
     locks_->stop();
   }
-  void converge() override;
+  std::string converge() override;
   void judge() override;
   void report_clients(SimReport& report) override;
 
@@ -265,7 +265,7 @@ LeaseSimulation::LeaseSimulation(const SimOptions& options) : ClusterRun(options
   add_nemesis();
 }
 
-void LeaseSimulation::converge() {
+std::string LeaseSimulation::converge() {
   const env::Instant deadline = scheduler_.now() + kQuietMax;
   while (!scheduler_.stopped() && scheduler_.now() < deadline) {
     scheduler_.run_until(scheduler_.now() + milliseconds(500));
@@ -276,11 +276,9 @@ void LeaseSimulation::converge() {
           machines_[i]->member().info().store()->read().range(std::string_view("\0", 1), std::string_view("\0", 1), {});
       return all.ok() && all->pairs.empty();
     });
-    if (workload_->idle() && empty && administrator_->settled()) return;
+    if (workload_->idle() && empty && administrator_->settled()) return "";
   }
-  report_.lost_majority = cannot_recover();
-  if (!scheduler_.stopped() && !report_.lost_majority)
-    violate(fmt::format("{} s after everything healed, not all leases have ended", kQuietMax / seconds(1)));
+  return fmt::format("{} s after everything healed, not all leases have ended", kQuietMax / seconds(1));
 }
 
 void LeaseSimulation::judge() {

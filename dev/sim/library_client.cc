@@ -4,6 +4,7 @@
 #include <deque>
 #include <utility>
 
+#include "api/failover.h"
 #include "apply/serialize.h"
 #include "base/check.h"
 #include "base/errors.h"
@@ -74,11 +75,15 @@ void serve_call(Machine& machine, const api::CallContext& context, std::string_v
   // Shared with the callback, because views refer to it until then.
   const auto kept = std::make_shared<const std::string>(std::move(request));
   const std::string& bytes = *kept;
-  api::Done done = [kept, responded = std::move(responded)](absl::StatusOr<std::string> response) mutable {
+  const std::string_view method = method_name(path);
+  UniqueFunction<void(const absl::Status&)> on_status;
+  if (machine.world().writes && method != "Range") on_status = machine.world().writes(machine, method, bytes);
+  api::Done done = [kept, on_status = std::move(on_status),
+                    responded = std::move(responded)](absl::StatusOr<std::string> response) mutable {
+    if (on_status) on_status(response.status());
     responded(std::move(response));
   };
   const api::Services to = machine.member().services();
-  const std::string_view method = method_name(path);
   if (method == "Put") {
     const auto request = api::parse_put(bytes);
     CHECK(request.has_value(), "the client library sent a malformed Put");
@@ -112,9 +117,6 @@ using Sent = client::CallEvents::Sent;
 
 // How long a client may need to notice that a connection is dead, or that a machine doesn't respond to a dial.
 constexpr env::Duration kNoticeMax = std::chrono::seconds(1);
-// How often a call waits for the login of its token, and how long each time.
-constexpr int kTokenWaitsMax = 100;
-constexpr env::Duration kTokenWait = std::chrono::milliseconds(50);
 
 // What the connections of one client share.
 struct ClientHost {
@@ -266,23 +268,26 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
     const server::Authenticator& authenticator = machine().member().authenticator();
     const auto token = metadata("token");
     const auto caller = authenticator.identify({.token = token, .certificate = {}});
-    if (!caller.ok() && authenticator.is_early(*token)) {
-      ++token_waits_;
-      if (token_waits_ <= kTokenWaitsMax) {
-        executor.post_after(kTokenWait, [self = shared_from_this()] { self->serve_next(); });
-        return;
-      }
+    api::CallContext context{.reply_on = &executor};
+    if (head_.timeout) {
+      context.deadline = executor.now() + *head_.timeout;
+      context.refuse_at = api::refusal_time(executor.now(), context.deadline);
+    }
+    if (!caller.ok() && token && authenticator.is_early(*token) && !has_awaited_logins_) {
+      has_awaited_logins_ = true;
+      return authenticator.await_logins(context, [self = shared_from_this()](const absl::Status& status) {
+        status.ok() ? self->serve_next() : self->respond(status);
+      });
     }
     if (method_name(head_.path) == "Watch") {
       serve_watch(decode<pb::WatchRequest>(requests_.front()), caller);
       return proceed();
     }
     if (!caller.ok()) return respond(caller.status());
-    const env::Instant deadline = head_.timeout ? executor.now() + *head_.timeout : api::kNoDeadline;
-    serve_call(machine(), {.reply_on = &executor, .deadline = deadline, .caller = *caller}, head_.path,
-               std::move(requests_.front()), [self = shared_from_this()](absl::StatusOr<std::string> response) {
-                 self->respond(std::move(response));
-               });
+    context.caller = *caller;
+    serve_call(
+        machine(), context, head_.path, std::move(requests_.front()),
+        [self = shared_from_this()](absl::StatusOr<std::string> response) { self->respond(std::move(response)); });
   }
   void proceed() {
     requests_.pop_front();
@@ -338,7 +343,7 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
   bool paused_ = false;
 
   std::deque<std::string> requests_;
-  int token_waits_ = 0;
+  bool has_awaited_logins_ = false;
   std::shared_ptr<SlowWatchStream> watch_;  // null for other calls
   size_t in_flight_ = 0;                    // watch responses
   size_t window_ = SIZE_MAX;                // this many of them fill the outbox

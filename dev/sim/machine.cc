@@ -237,6 +237,7 @@ void Machine::wipe() {
   CHECK(down() && config_.is_auto());
   id_ = {};
   has_had_data_ = false;
+  last_cluster_.reset();
   disk_.wipe();
   disk_.set_faults({});
 }
@@ -245,6 +246,7 @@ void Machine::leave() {
   CHECK(down() && in_cluster_);
   in_cluster_ = false;
   id_ = {};
+  last_cluster_.reset();
   disk_.wipe();
   disk_.set_faults({});
 }
@@ -275,6 +277,7 @@ Machine::Volume Machine::copy_volume() const {
 
 void Machine::mount(Volume volume) {
   disk_.mount(std::move(volume.disk));
+  last_cluster_.reset();
   mounted_id_ = volume.id;
   has_had_data_ = volume.has_had_data;
   expects_corruption |= volume.expects_corruption;
@@ -293,7 +296,8 @@ void Machine::use_mounted_id() {
 
 std::unique_ptr<Machine> Machine::make_clone(Address address, bool is_staging) const {
   World world = world_;
-  world.ended = [](Machine&, const std::string&) {};
+  world.ended = [](Machine&) {};
+  world.gives_up_id = nullptr;
   world.refuses = nullptr;
   cluster::MemberConfig config = config_;
   if (is_staging) {
@@ -314,12 +318,15 @@ std::unique_ptr<Machine> Machine::make_clone(Address address, bool is_staging) c
 
 void Machine::start() {
   CHECK(process_ == nullptr && in_cluster_);
+  if (is_held_down) return;
   ++starts_;
+  disk_.begin_process();
+  start_error_ = {};
   started_at_ = world_.scheduler.now();
   metrics_.clear();
   if (config_.read_members_file)  // as settings/member_settings.cc does
     config_.initial_cluster = cluster::parse_members_file(members_file).value_or(membership::InitialCluster());
-  died_joining_ = is_joining_ = false;
+  is_joining_ = false;
   started_ = stopping_ = told_ = lacks_entries_ = power_is_cut_ = false;
   process_options_.seed = world_.scheduler.random().next();
   process_ = std::make_unique<SimProcess>(world_.scheduler, clock_, process_options_);
@@ -327,8 +334,7 @@ void Machine::start() {
   process_->set_busy_time([this] { return disk_.take_busy_time(); });
   process_->set_before_task([this] { database_reads_ = database_reads(); });
   process_->set_after_task([this](SimExecutor& e) { inspect(e); });
-  process_->on_death(
-      [this](std::string message) { end_after({}, power_is_cut_ ? std::string(kPowerCut) : std::move(message)); });
+  process_->on_death([this](std::string message) { on_death(std::move(message)); });
   raft_ = &process_->add_executor("raft");
   const auto executor = [&](const char* name, bool shares) -> SimExecutor& {
     return shares ? *raft_ : process_->add_executor(name);
@@ -376,9 +382,33 @@ void Machine::start() {
   boot_state_ = {};
   boot_ = std::make_unique<member::Boot>(std::move(parts), config_);
   boot_->open([this](const absl::Status& status) {
-    if (!status.ok()) process_->die(fmt::format("does not start: {}", message(status)));
+    if (!status.ok()) fail_start(status);
     take_part();
   });
+}
+
+void Machine::fail_start(absl::Status status) {
+  start_error_ = std::move(status);
+  process_->die(fmt::format("does not start: {}", message(start_error_)));
+}
+
+void Machine::on_death(std::string message) {
+  using enum OwnExit::Cause;
+  const OwnExit::Cause cause = power_is_cut_               ? power_cut
+                               : process_->wants_restart() ? restart
+                               : start_error_.ok()         ? error
+                               : is_joining_               ? failed_join
+                                                           : failed_start;
+  end_after({}, {.cause = cause, .message = std::move(message), .status = start_error_});
+}
+
+void Machine::examine(absl::FunctionRef<void()> use) {
+  try {
+    use();
+  } catch (const ProcessDied& died) {
+    process_->kill();
+    on_death(died.message);
+  }
 }
 
 void Machine::on_transition(member::Boot::State to) {
@@ -390,13 +420,13 @@ void Machine::on_transition(member::Boot::State to) {
   }
   // A lagging member may still list this address under an earlier ID, whose disk was wiped. An ID must not be reused.
   if (const auto& origin = boot_->origin(); to == opening && is_joining_ && origin && origin->self != id_)
-    process_->die(fmt::format("does not start: {:x} is listed", origin->self.value));
+    fail_start(failed_precondition(fmt::format("{:x} is listed", origin->self.value)));
   if (to == opening && boot_->origin()) {
     expects_corruption = has_lost_fsyncs = false;
     may_lose_id = may_lose_id && id_;
     mounted_id_.reset();
   }
-  if (to == waiting_for_cluster && id_ && !may_lose_id) abandoned_ids.insert(id_);
+  if (to == waiting_for_cluster && id_ && world_.gives_up_id) world_.gives_up_id(*this);
   if (to == waiting_for_cluster) id_ = {};
   if (to == verifying) on_opened();
 }
@@ -413,11 +443,18 @@ void Machine::on_opened() {
   if (const Machine* other = world_.find(member_->info().member_id()); other != nullptr && other != this)
     world_.violation(fmt::format("{} starts under the ID of {}", name(), other->name()));
   if (config_.is_auto() && !id_) begin_life(member_->info().member_id());
+  note_applied();
   index_at_open_ = stored_index(*member_);
   world_.configurations.restarted(id_, index_at_open_);
   raft_changes_.reset();
   const MemberId self = member_->info().member_id();
   if (self != id_) world_.violation(fmt::format("{} is {:x} instead of {:x}", name(), self.value, id_.value));
+}
+
+void Machine::note_applied() {
+  if (is_detached()) return;
+  last_applied_ = member_->info().applied();
+  last_cluster_ = member_->info().cluster();
 }
 
 void Machine::take_part() {
@@ -461,7 +498,7 @@ void Machine::told_of_removal() {
 }
 
 void Machine::inspect(const SimExecutor& executor) {
-  if (power_is_cut_) return end_after({}, std::string(kPowerCut));
+  if (power_is_cut_) return end_after({}, {.cause = OwnExit::Cause::power_cut, .message = "power cut"});
   const uint64_t reads = database_reads();
   const bool has_read = reads != database_reads_;
   database_reads_ = reads;
@@ -472,7 +509,8 @@ void Machine::inspect(const SimExecutor& executor) {
     world_.violation(fmt::format("{} finds damage: {}", name(), message(member_->backend()->corruption().structure())));
   if (world_.ends_after_loss && member_->has_missed_entries() && !lacks_entries_) {
     lacks_entries_ = true;
-    end_after(kEndAfterLoss, std::string(kLostEntries));
+    end_after(kEndAfterLoss,
+              {.cause = OwnExit::Cause::lost_entries, .message = "it lacks entries that it has acknowledged"});
   }
   const raft::Raft& raft = member_->node().raft();
   // Skips the check if raft's state hasn't changed.
@@ -492,7 +530,9 @@ void Machine::inspect(const SimExecutor& executor) {
     if (!status.ok()) world_.violation(fmt::format("raft of {}: {}", name(), message(status)));
     if (world_.stepped) world_.stepped(raft);
   }
-  if (&executor == apply_) world_.applied(*this);
+  if (&executor != apply_) return;
+  note_applied();
+  world_.applied(*this);
 }
 
 api::CallContext Machine::root_context() {
@@ -552,12 +592,14 @@ size_t Machine::deepest_queue() const {
 }
 
 // The process can't be destroyed at once, because one of its executors is on the stack.
-void Machine::end_after(env::Duration delay, std::string message) {
-  world_.scheduler.after(delay, [this, start = starts_, message = std::move(message)] {
+void Machine::end_after(env::Duration delay, OwnExit exit) {
+  world_.scheduler.after(delay, [this, start = starts_, exit = std::move(exit)] {
     if (start != starts_ || process_ == nullptr) return;
-    died_joining_ = is_joining_;
-    end(message == kPowerCut ? Loss::power : Loss::process);
-    world_.ended(*this, message);
+    last_exit_ = exit;
+    last_exit_.given = disk_.given_faults();
+    last_exit_.was_detached = is_detached();
+    end(exit.cause == OwnExit::Cause::power_cut ? Loss::power : Loss::process);
+    world_.ended(*this);
   });
 }
 
@@ -585,7 +627,6 @@ void Machine::end(Loss loss) {
     if (world_.refuses) world_.refuses(*this);
   }
   (void)disk_.take_busy_time();
-  has_ended_detached_ = is_detached();
   use_mounted_id();
   for (const std::string& path : disk_.files_under(config_.data_dir))
     if (datadir::classify_file(path.substr(path.rfind('/') + 1)) == datadir::FileKind::foreign &&

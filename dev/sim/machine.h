@@ -19,6 +19,7 @@
 #include <set>
 #include <string>
 
+#include "absl/functional/function_ref.h"
 #include "backend/lmdb/lmdb_engine.h"
 #include "base/log.h"
 #include "consensus/received_snapshots.h"
@@ -64,9 +65,22 @@ class SimulatedBackup;
 // Which parts of the member share a thread (docs/decisions/0080). All variants must work.
 enum class Wiring : uint8_t { own_executors, raft_and_log_share, all_share };
 
-// Messages for Machine::World::ended.
-inline constexpr std::string_view kPowerCut = "power cut";
-inline constexpr std::string_view kLostEntries = "it lacks entries that it has acknowledged";
+// Why a process has ended by itself.
+struct OwnExit {
+  enum class Cause : uint8_t {
+    error,         // env::Process::die()
+    restart,       // env::Process::restart()
+    failed_start,  // member::Boot has returned `status`
+    failed_join,   // the same, while it had no WAL yet and was looking for the cluster to join
+    power_cut,     // see Machine::crash_at_disk_operation()
+    lost_entries,  // see Machine::World::ends_after_loss
+  };
+  Cause cause = Cause::error;
+  std::string message;
+  absl::Status status = {};
+  GivenFaults given = {};
+  bool was_detached = false;
+};
 
 class Machine {
  public:
@@ -77,9 +91,8 @@ class Machine {
     raft::ClusterInvariants& cluster_invariants;
     raft::ConfigurationHistory& configurations;
     std::function<void(std::string)> violation;
-    // Called with the error message after the process has died by itself or the member couldn't be opened. Runs outside
-    // of its tasks.
-    std::function<void(Machine&, std::string)> ended;
+    // Called after the process has ended by itself; see last_exit(). Runs outside of its tasks.
+    std::function<void(Machine&)> ended;
     // Called after each task of the apply executor.
     std::function<void(Machine&)> applied;
     // Returns the machine of a member, running or not, or null.
@@ -93,9 +106,14 @@ class Machine {
     std::function<void(Machine&)> refuses;
     // Called after each task that has changed the state of raft. May be empty.
     std::function<void(const raft::Raft&)> stepped = {};
-    // If set, a member that lacks entries that it has acknowledged is killed some seconds later, and reported to
-    // `ended` with kLostEntries.
+    // If set, a member that lacks entries that it has acknowledged is killed some seconds later.
     bool ends_after_loss = false;
+    // Called before a member with automatic membership gives up its ID. May be empty.
+    std::function<void(Machine&)> gives_up_id = {};
+    // Called when a request arrives that may write. Returns a function that gets its status. May be empty.
+    std::function<UniqueFunction<void(const absl::Status&)>(Machine&, std::string_view method,
+                                                            const std::string& request)>
+        writes = {};
   };
   // What a crash loses. power: some unsynced data. process: nothing that was written. cache: all unsynced data, and
   // data whose fsync returned OK but was lost (DiskFaults::lost_sync_ppm).
@@ -141,15 +159,16 @@ class Machine {
   // A running process keeps its open files and its ID, and is_detached() until it exits.
   void mount(Volume volume);
   bool is_detached() const { return mounted_id_.has_value(); }
-  bool has_ended_detached() const { return has_ended_detached_; }  // about the last process
   // Returns another machine with a copy of this one's disk. It reaches the members, but no URL leads to it. It is a
   // violation if a member admits it. With `is_staging`, it has other settings, and must send nothing at all.
   std::unique_ptr<Machine> make_clone(Address address, bool is_staging) const;
 
-  // Starts the process. The machine must be down and belong to the cluster.
+  // Starts the process, unless the machine is_held_down. It must be down and belong to the cluster.
   void start();
   // Kills the process at once.
   void crash(Loss loss);
+  // Calls `use`, which reads the member's state from outside of its tasks. Like a client's read, that may kill it.
+  void examine(absl::FunctionRef<void()> use);
   // Stops the member gracefully and then terminates the process. Does nothing if it isn't serving.
   void stop();
   // Cuts the power during the `nth` disk operation from now on (1: the next one).
@@ -170,6 +189,11 @@ class Machine {
                ? boot_->data_repair()
                : nullptr;
   }
+  // What the last process with this disk has applied, and its members then. Null if there was none.
+  Index last_applied() const { return last_applied_; }
+  const membership::RaftCluster* last_cluster() const { return last_cluster_.get(); }
+  ClusterId cluster_id() const { return cluster_; }  // of the last member that was opened
+  const World& world() const { return world_; }
   Index index_at_open() const { return index_at_open_; }  // what the database had applied at the last start
   const std::string& boot_progress() const { return boot_progress_; }
   const cluster::MemberConfig& config() const { return config_; }
@@ -187,6 +211,7 @@ class Machine {
   api::CallContext root_context();
   // The hub of all watch streams, on rpc(). Destroyed with the process, and shared only as a weak pointer.
   const std::shared_ptr<watch::WatchHub>& watch_hub();
+  cluster::MemberConfig& next_config() { return config_; }  // for the next start
   const Thresholds& thresholds() const { return config_.thresholds; }
   env::Executor& bulk() { return *bulk_; }
   consensus::SnapshotAdmission& snapshot_admission() { return snapshot_admission_; }
@@ -199,8 +224,7 @@ class Machine {
   uint64_t starts() const { return starts_; }
   // Time of the last start, in true time.
   env::Instant started_at() const { return started_at_; }
-  // The last process died while it had no WAL yet and was looking for the cluster to join. It may be started again.
-  bool died_joining() const { return died_joining_; }
+  const OwnExit& last_exit() const { return last_exit_; }
   // Totals of all processes of this machine.
   uint64_t snapshots_sent() const { return snapshots_sent_; }
   uint64_t snapshots_installed() const { return snapshots_installed_; }
@@ -213,11 +237,12 @@ class Machine {
   // The text of --members-file, and whether the operator wants this machine.
   std::string members_file;
   bool is_wanted = true;
-  // Set by a fault that makes the WAL unusable. Like expects_corruption, it ends when the machine becomes a new member.
+  bool is_held_down = false;
+  // Set by a fault that hides what the member has promised. Like expects_corruption, it ends when the machine becomes a
+  // new member.
   bool may_lose_id = false;
   bool has_lost_fsyncs = false;
-  std::set<MemberId> abandoned_ids;  // that it has given up without such a fault
-  bool detects_stalls = false;       // for the next start
+  bool detects_stalls = false;  // for the next start
   // Unless it is set, corruption that the member finds in its files is a violation.
   bool expects_corruption = false;
   // For the next start; without the path.
@@ -240,7 +265,10 @@ class Machine {
   void take_part();
   void told_of_removal();
   void inspect(const SimExecutor& executor);
-  void end_after(env::Duration delay, std::string message);
+  void note_applied();
+  [[noreturn]] void fail_start(absl::Status status);
+  void on_death(std::string message);
+  void end_after(env::Duration delay, OwnExit exit);
   void end(Loss loss);
 
   const World world_;
@@ -249,7 +277,6 @@ class Machine {
   bool must_stay_silent_ = false;
   std::optional<MemberId> mounted_id_;
   MemberId removed_id_;
-  bool has_ended_detached_ = false;
   cluster::MemberConfig config_;
   const Wiring wiring_;
   const size_t snapshot_piece_bytes_;
@@ -271,8 +298,11 @@ class Machine {
   bool has_had_data_ = false;
   uint64_t lives_ = 0;
   env::Instant started_at_{0};
-  bool died_joining_ = false;
-  bool told_ = false;  // the process has learned that its member was removed
+  OwnExit last_exit_;
+  absl::Status start_error_;  // of this process
+  Index last_applied_;
+  std::shared_ptr<const membership::RaftCluster> last_cluster_;  // shared with the member
+  bool told_ = false;                                            // the process has learned that its member was removed
   std::string boot_progress_;
   Index index_at_open_;
   bool lacks_entries_ = false;  // the process has learned that it has lost entries

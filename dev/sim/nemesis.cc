@@ -7,11 +7,9 @@
 #include <utility>
 #include <vector>
 
-#include "backend/lmdb/lmdb_engine.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "sim/data_copies.h"
-#include "sim/simulated_lmdb.h"
 
 namespace holdfast::sim {
 
@@ -141,6 +139,7 @@ void Nemesis::start() {
   if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
   if (!chosen_.empty()) election_faults_.arm(ElectionFaultInjector::Trigger::changes_sent, {INT64_MAX});
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { inject_fault(); });
+  if (knobs_.clients.churn_rounds > 0 && random_.chance(2, 3)) keep_follower_away();
   victim_ = machines_[disk_random_.below(static_cast<uint64_t>(knobs_.members))].get();
   if (disk_random_.chance(1, 4))
     lose_fsyncs_later();
@@ -151,6 +150,7 @@ void Nemesis::start() {
                           &Nemesis::corrupt_other_file, &Nemesis::corrupt_snap_file})
     if (disk_random_.chance(1, 2)) corruptions_.push_back(kind);
   corrupts_all_ = disk_random_.chance(1, 2);
+  spares_last_copy_ = !corrupts_all_ || !disk_random_.chance(1, 8);
   if (!corruptions_.empty()) corrupt_later();
 }
 
@@ -205,38 +205,48 @@ Nemesis::FaultState& Nemesis::fault_state(const Machine& machine) {
   return fault_states_.front();
 }
 
-bool Nemesis::excuses(Machine& machine, std::string_view message) {
-  if (noticed_loss(machine, message)) {
-    replace(machine);
+bool Nemesis::explains_exit(Machine& machine) {
+  using enum OwnExit::Cause;
+  const OwnExit& exit = machine.last_exit();
+  const bool is_auto = knobs_.config.is_auto(),
+             had_error = exit.given.error || exit.given.shortage || exit.was_detached;
+  const bool needs_new_id = exit.cause == lost_entries || datadir::needs_new_id(exit.status);
+  if (!is_auto && machine.has_lost_fsyncs && needs_new_id) {
+    log_.warn("a member that lost what it had synced is given up", {{"member", machine.name()}});
+    machine.leave();
     return true;
   }
-  if (machine.expects_corruption && message == kLmdbAborted) {  // as the server's signal handler does
-    machine.disk().open(backend::suspect_path(machine.database_path()), env::OpenMode::create_or_open).IgnoreError();
-    restart_later(machine);
-    return true;
+  env::Duration delay{0};
+  switch (exit.cause) {
+    case power_cut:
+    case failed_join:
+      break;
+    case lost_entries:
+      return false;
+    case error:
+      if (!had_error) return false;
+      break;
+    case restart:  // AutoOperator judges whether a new ID is necessary
+      if (!exit.given.damage && !exit.was_detached && !(is_auto && exit.message.starts_with(datadir::kNeedsNewId)))
+        return false;
+      break;
+    case failed_start:
+      if (had_error) break;
+      // It has another member's volume, and a list that names none of that member's peers.
+      if (is_auto && !machine.has_had_data() && machine.may_lose_id && absl::IsFailedPrecondition(exit.status)) {
+        machine.wipe();
+        break;
+      }
+      if (!find_loss(machine, machines_)) return false;
+      delay = seconds(5);
   }
-  // It has another member's volume, and a list that names none of that member's peers.
-  if (knobs_.config.is_auto() && !machine.has_had_data() && message.contains("looks like a copy")) {
-    machine.wipe();
-    restart_later(machine);
-    return true;
-  }
-  const bool repairs = machine.expects_corruption && (message.starts_with("the database is corrupt") ||
-                                                      message.starts_with("the data is corrupt again") ||
-                                                      message.starts_with("failed to install the snapshot"));
-  const bool retires =
-      knobs_.config.is_auto() && (message.starts_with(datadir::kNeedsNewId) || machine.has_ended_detached());
-  const bool is_last_copy =
-      machine.expects_corruption && message.starts_with("does not start: ") && !find_lost_data(machines_).empty();
-  if (!is_last_copy && !repairs && !retires && !fault_state(machine).excused && !machine.died_joining()) return false;
-  scheduler_.after(seconds(is_last_copy ? 5 : 0), [this, &machine] { restart_later(machine); });
+  scheduler_.after(delay, [this, &machine] { restart_later(machine); });
   return true;
 }
 
 void Nemesis::start_machine(Machine& machine) {
   // The operator has repaired the disk before the start.
   machine.disk().set_faults({});
-  fault_state(machine).excused = false;
   machine.start();
 }
 
@@ -272,7 +282,7 @@ void Nemesis::power_cut() {
   Machine& machine = any_machine();
   if (machine.down()) return;
   note(FaultKind::power_loss, "power cut", machine.name());
-  machine.crash(Machine::Loss::power);
+  cut_power(machine);
   restart_later(machine);
 }
 
@@ -280,7 +290,6 @@ void Nemesis::power_cut_at_operation() {
   Machine& machine = any_machine();
   if (machine.down()) return;
   note("power cut at a disk operation", machine.name());
-  fault_state(machine).excused = true;
   machine.crash_at_disk_operation(1 + random_.below(40));
 }
 
@@ -309,7 +318,7 @@ void Nemesis::kill_all() {
   if (!random_.chance(1, 4)) return kill();
   note(FaultKind::power_loss, "power cut everywhere", "all");
   for (auto& machine : machines_) {
-    machine->crash(Machine::Loss::power);
+    cut_power(*machine);
     restart_later(*machine);
   }
 }
@@ -395,6 +404,15 @@ void Nemesis::leave_behind() {
       });
     });
   }
+}
+
+// When it returns, it applies many writes and compactions at once.
+void Nemesis::keep_follower_away() {
+  Machine& machine = *machines_[random_.below(machines_.size())];
+  if (machine.down() || &machine == leader()) return;
+  note(FaultKind::crash, "kill", machine.name());
+  machine.crash(Machine::Loss::process);
+  later(milliseconds(random_.between(5'000, 15'000)), [this, &machine] { restart_later(machine, {}); });
 }
 
 void Nemesis::one_way() {
@@ -502,7 +520,7 @@ void Nemesis::inject_election_fault(MemberId whom, ElectionFaultInjector::Trigge
   // A restart makes the member forget unsaved votes. It returns early enough to get another vote request.
   if (trigger == ElectionFaultInjector::Trigger::vote_given || election_fault_style_ == 0) {
     note(FaultKind::power_loss, "power cut from ambush", machine.name());
-    machine.crash(Machine::Loss::power);
+    cut_power(machine);
     return restart_later(machine, random_.chance(2, 3) ? env::Duration(milliseconds(100)) : seconds(10));
   }
   if (election_fault_style_ == 1) return pause(machine, a_while(seconds(10)));
@@ -530,7 +548,7 @@ void Nemesis::overthrow(Machine& machine) {
     p.disk = Disk::good;
     if (machine.starts() != start || machine.down()) return;
     note(FaultKind::power_loss, "power cut of a candidate", machine.name());
-    machine.crash(Machine::Loss::power);
+    cut_power(machine);
     restart_later(machine, milliseconds(100));
   });
 }

@@ -89,27 +89,24 @@ class Nemesis {
   void start();
   // Repairs everything and stops injecting faults: all processes run, and network, disks and clock rates are good.
   void heal();
-  // Returns true if an injected fault explains that a process died with `message`. The machine is then started again
-  // later. If its disk lost synced data, it is removed from the run instead.
-  bool excuses(Machine& machine, std::string_view message);
-  // Returns true if no member's WAL or database still has injected corruption.
-  bool files_are_intact();
-  // True if the run corrupts the files of all members. Otherwise it corrupts only one that the quorum can spare.
-  bool corrupts_all() const { return corrupts_all_; }
+  // Returns true if the faults that the machine's last process was given explain why it has ended by itself. The
+  // machine is then started again later. If its disk lost synced data, it may be removed from the run instead.
+  bool explains_exit(Machine& machine);
   EnumSet<FaultKind> injected() const { return injected_; }
   uint64_t faults() const { return faults_; }
   // Returns true if a monotonic clock jumped. Otherwise all of them ran at 0.5 to 2 times the true rate.
   bool clocks_jumped() const { return clocks_jumped_; }
   // True if a cluster's only voter was cloned. If the two can't reach each other, both are complete clusters.
   bool may_have_twin() const { return may_have_twin_; }
+  bool has_corrupted_backup_record() const { return has_corrupted_backup_record_; }  // a file member/backup
 
  private:
   enum class Disk : uint8_t { good, slow, hung };
   struct FaultState {
     Disk disk = Disk::good;
-    bool excused = false;        // a fault since its last start may kill the process
     std::string stalls;          // the next fsync under this directory stalls; empty: none
     env::Instant busy_until{0};  // its I/O thread
+    bool needs_witness = false;  // because its WAL was corrupted
     Random latency{0};
     std::map<uint64_t, std::string> earlier_pages;  // of the database
   };
@@ -145,6 +142,7 @@ class Nemesis {
   void isolate();
   void isolate(Machine& machine, env::Duration time);
   void leave_behind();
+  void keep_follower_away();
   void one_way();
   void bad_link();
   void bad_network();
@@ -158,8 +156,11 @@ class Nemesis {
   void stall_at_next_sync();
   // Isolates the machine. Returns how long its current fsync takes.
   env::Duration stall(Machine& machine);
+  void cut_power(Machine& machine);
   void corrupt_later();
   bool may_corrupt(Machine& machine);
+  // Calls `inject`, and in most runs undoes its corruption if that may have destroyed the last copy of something.
+  void corrupt(Machine& machine, void (Nemesis::*inject)(Machine&));
   void corrupt_sector(Machine& machine, const std::string& path, uint64_t offset);
   void corrupt_wal(Machine& machine);
   void corrupt_other_file(Machine& machine);
@@ -184,8 +185,6 @@ class Nemesis {
   // Rolls the victim back as soon as no other member needs what it forgets. Polls for that condition.
   void roll_back_later(env::Duration delay);
   void start_clones();
-  bool noticed_loss(Machine& machine, std::string_view message);
-  void replace(Machine& machine);
 
   SimScheduler& scheduler_;
   SimNetwork& network_;
@@ -205,11 +204,13 @@ class Nemesis {
   Machine::Volume disk_snapshot_;                         // of the victim
   std::vector<membership::MemberRecord> members_at_snapshot_;
   std::vector<std::unique_ptr<Machine>> clones_;
-  bool corrupts_all_ = false;
+  bool corrupts_all_ = false;  // otherwise only the victim, while the quorum can spare it
+  bool spares_last_copy_ = true;
   EnumSet<FaultKind> injected_;
   uint64_t faults_ = 0;
   bool clocks_jumped_ = false;
   bool may_have_twin_ = false;
+  bool has_corrupted_backup_record_ = false;
   bool over_ = false;
 };
 

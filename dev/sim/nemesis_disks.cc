@@ -1,6 +1,7 @@
 // The disk faults of the nemesis: errors and delays, flipped bits, disks that lose synced data, rollbacks and clones.
 #include <algorithm>
 #include <optional>
+#include <tuple>
 #include <vector>
 
 #include "backend/bbolt/bbolt_writer.h"
@@ -13,6 +14,7 @@
 #include "sim/nemesis.h"
 #include "sim/restoring_machine.h"
 #include "wal/decoder.h"
+#include "wal/parity.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
 
@@ -63,6 +65,7 @@ bool others_have_all_of(Machine& machine, const std::vector<std::unique_ptr<Mach
   return have_it > voters.incoming.size() / 2;
 }
 
+using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 namespace {
@@ -82,7 +85,6 @@ void Nemesis::disk_errors() {
   const uint32_t ppm = 1'000'000 >> random_.below(10);
   (random_.chance(1, 2) ? faults.write_error_ppm : faults.sync_error_ppm) = ppm;
   break_disk(machine, faults);
-  fault_state(machine).excused = true;
   later(a_while(seconds(10)), [&machine] { machine.disk().set_faults({}); });
 }
 
@@ -91,7 +93,6 @@ void Nemesis::tear_next_write(Machine& machine) {
   if (!random_.chance(2, 3)) return;
   note(FaultKind::io_error, "torn write from ambush", machine.name());
   break_disk(machine, {.write_error_ppm = 1'000'000});
-  fault_state(machine).excused = true;
   later(milliseconds(200), [&machine] { machine.disk().set_faults({}); });
 }
 
@@ -101,7 +102,6 @@ void Nemesis::disk_full() {
   DiskFaults faults;
   faults.capacity_bytes = machine.disk().used_bytes() + random_.below(100'000);
   break_disk(machine, faults);
-  fault_state(machine).excused = true;
   const env::Duration time = a_while(seconds(10));
   later(time, [&machine] { machine.disk().set_faults({}); });
   if (time > seconds(1) && random_.chance(1, 2)) later(time / 2, [this, &machine] { stop(machine); });
@@ -187,7 +187,7 @@ bool Nemesis::may_corrupt(Machine& machine) {
 void Nemesis::corrupt_later() {
   const uint64_t pause = disk_random_.below(corrupts_all_ ? 30'000'000'000 : 6'000'000'000);
   later(env::Duration(static_cast<int64_t>(pause >> disk_random_.below(3))), [this] {
-    const auto corrupt = corruptions_[disk_random_.below(corruptions_.size())];
+    const auto inject = corruptions_[disk_random_.below(corruptions_.size())];
     const bool hits_all = disk_random_.chance(1, 2), crashes = disk_random_.chance(1, 3);
     if (corrupts_all_ && hits_all) injected_.set(FaultKind::corrupt_all_members);
     for (const auto& machine : machines_) {
@@ -196,10 +196,26 @@ void Nemesis::corrupt_later() {
         machine->crash(disk_random_.chance(1, 2) ? Machine::Loss::process : Machine::Loss::power);
         restart_later(*machine);
       }
-      if (may_corrupt(*machine)) (this->*corrupt)(*machine);
+      if (may_corrupt(*machine)) corrupt(*machine, inject);
     }
     corrupt_later();
   });
+}
+
+void Nemesis::corrupt(Machine& machine, void (Nemesis::*inject)(Machine&)) {
+  for (const auto& each : machines_)
+    if (!each->disk().damage().empty()) forget_repaired_damage(*each);
+  const size_t before = machine.disk().damage().size();
+  const GivenFaults given = machine.disk().given_faults();
+  const std::pair excuses(machine.expects_corruption, injected_);
+  (this->*inject)(machine);
+  if (machine.disk().damage().size() == before) return;
+  if (spares_last_copy_ && is_anything_lost(machines_, nullptr)) {
+    note("the corruption is undone", machine.name());
+    machine.disk().undo_damage(before, given);
+    std::tie(machine.expects_corruption, injected_) = excuses;
+  }
+  machine.may_lose_id |= has_damaged_wal_end(machine);
 }
 
 void Nemesis::corrupt_sector(Machine& machine, const std::string& path, uint64_t offset) {
@@ -228,8 +244,25 @@ void Nemesis::corrupt_sector(Machine& machine, const std::string& path, uint64_t
   disk.overwrite(path, sector, bytes);
 }
 
-// Spares what was written after the witness. After a power cut, zeros there are harmless only if another copy is in
-// time for the election (docs/decisions/0130), which test/sim/boot_test.cc arranges.
+// The block that the disk was rewriting may be lost. If that is its only fault, nothing is excused.
+void Nemesis::cut_power(Machine& machine) {
+  const bool is_only_fault = machine.serving() && corruptions_.empty() && &machine != victim_ && !machine.is_detached();
+  machine.crash(Machine::Loss::power);
+  SimDisk& disk = machine.disk();
+  if (!is_only_fault || !disk.damage().empty() || disk_random_.chance(1, 2)) return;
+  const auto slot = wal::find_witness(*disk.clone(0), machine.wal_dir(), "").value_or(std::nullopt);
+  std::vector<std::string> segments = disk.files_under(machine.wal_dir());
+  std::erase_if(segments, [](const std::string& path) { return !path.ends_with(".wal"); });
+  if (!slot) return;
+  const uint64_t end = wal::without_trailing_zeros(disk.peek(segments.back(), 0, SIZE_MAX)).size();
+  const uint64_t block = (end - 1) / wal::kBlockBytes * wal::kBlockBytes;
+  const uint64_t from = disk_random_.chance(1, 2) ? block : (end - 1) / kSectorBytes * kSectorBytes;
+  note("the last block of the WAL is lost", machine.name());
+  disk.overwrite(segments.back(), from, std::string(end - from, '\0'));
+  disk.forget_damage([](const DiskDamage&) { return true; });
+}
+
+// Spares what was written after the witness: with other bad sectors, that could pass for an interrupted write.
 void Nemesis::corrupt_wal(Machine& machine) {
   SimDisk& disk = machine.disk();
   const std::string witness_path = machine.config().witness_path();
@@ -246,7 +279,7 @@ void Nemesis::corrupt_wal(Machine& machine) {
       disk_random_.chance(1, 2) ? segments.back() : segments[disk_random_.below(segments.size())];
   if (size == 0) return;
   disk.write_back(witness_path);
-  machine.may_lose_id = true;
+  fault_state(machine).needs_witness = true;
   note(FaultKind::corrupt_wal, "the WAL is corrupted", machine.name());
   const uint64_t distance = disk_random_.below(size);
   corrupt_sector(machine, path, size - 1 - (distance >> 2 * disk_random_.below(4)));
@@ -258,7 +291,7 @@ void Nemesis::corrupt_other_file(Machine& machine) {
   // member's name; without it, the machine would be a clone, which is a fault of its own.
   std::erase_if(files, [&](const std::string& path) {
     return path.ends_with(".wal") || path.ends_with("-lock") || path == machine.database_path() ||
-           (machine.may_lose_id && path == machine.config().witness_path()) ||
+           ((machine.may_lose_id || fault_state(machine).needs_witness) && path == machine.config().witness_path()) ||
            ((!machine.id() || machine.is_detached()) && path.ends_with("/last-start"));
   });
   for (const std::string& path : files) {
@@ -271,6 +304,7 @@ void Nemesis::corrupt_other_file(Machine& machine) {
     if (const size_t padding = bytes.rfind("....", offset); padding != std::string::npos && offset % 2 == 0)
       offset = padding;
     note(FaultKind::corrupt_other_file, "a file is corrupted", machine.name());
+    has_corrupted_backup_record_ |= path.ends_with("/backup");
     corrupt_sector(machine, path, offset);
   }
 }
@@ -369,13 +403,6 @@ void Nemesis::corrupt_leaves(Machine& machine, uint64_t pages, bool flips) {
   }
 }
 
-bool Nemesis::files_are_intact() {
-  return std::ranges::all_of(machines_, [](const std::unique_ptr<Machine>& machine) {
-    if (!machine->expects_corruption || !machine->in_cluster() || !machine->is_wanted) return true;
-    return machine->serving() && machine->member().backend()->corruption().empty() && has_intact_files(*machine);
-  });
-}
-
 // Corrupts a snapshot file. A member starts from its backend and doesn't read these files, so it must not be affected.
 // Programs that read them (holdfastutl, etcd) must detect the corruption, rename the file, and use the previous one.
 void Nemesis::corrupt_snap_file(Machine& machine) {
@@ -417,9 +444,6 @@ void Nemesis::corrupt_snap_file(Machine& machine) {
 //  - A new leader probes its log and sends the missing entries.
 //
 // A member whose process has exited is removed from the run, and the others continue without it.
-
-using std::chrono::milliseconds;
-using std::chrono::seconds;
 
 namespace {
 // The fault ends after this time if no safe moment for the power cut comes.
@@ -509,16 +533,6 @@ void Nemesis::start_clones() {
     clone.start();
     scheduler_.after(seconds(random_.between(1, 30)), [&clone] { clone.crash(Machine::Loss::process); });
   }
-}
-
-bool Nemesis::noticed_loss(Machine& machine, std::string_view message) {
-  if (!machine.has_lost_fsyncs || knobs_.config.is_auto()) return false;  // then it must replace itself
-  return message.starts_with("does not start: ") || message == kLostEntries;
-}
-
-void Nemesis::replace(Machine& machine) {
-  log_.warn("a member that lost what it had synced is given up", {{"member", machine.name()}});
-  machine.leave();
 }
 
 }  // namespace holdfast::sim

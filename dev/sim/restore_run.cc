@@ -51,11 +51,13 @@ class RestoreRun final : public ClusterRun {
         machine.crash_at_disk_operation(1 + scheduler_.random().below(kDiskOperationsMax));
     });
   }
-  void on_ended(Machine& machine, const std::string& message) override {
-    log_.warn("exited", {{"member", machine.name()}, {"message", message}});
+  void on_ended(Machine& machine) override {
+    const OwnExit& exit = machine.last_exit();
+    log_.warn("exited", {{"member", machine.name()}, {"message", exit.message}});
     // A restore is abandoned if another member is down when it ends.
-    if (message != kPowerCut && !message.contains("during the restore"))
-      violate(fmt::format("{} exited: {}", machine.name(), message));
+    const bool is_abandoned = exit.cause == OwnExit::Cause::failed_start && exit.message.contains("during the restore");
+    if (exit.cause != OwnExit::Cause::power_cut && !is_abandoned)
+      violate(fmt::format("{} exited: {}", machine.name(), exit.message));
     start_soon(machine);
   }
   void judge() override {
@@ -65,7 +67,7 @@ class RestoreRun final : public ClusterRun {
   }
   void start_clients() override {}
   void stop_clients() override {}
-  void converge() override {}
+  std::string converge() override { return ""; }
   void report_clients(SimReport&) override {}
 
   SimulatedBackup backup_;

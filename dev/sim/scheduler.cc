@@ -33,6 +33,13 @@ void SimScheduler::cancel(EventId id) {
   release(slot);
 }
 
+void SimScheduler::shut_down() {
+  stopped_ = true;
+  // A task's destructor may add slots.
+  for (uint32_t slot = 0; slot < slots_.size(); ++slot)
+    if (slots_[slot].task) cancel(uint64_t{slot} << 32 | slots_[slot].generation);
+}
+
 bool SimScheduler::run_one() {
   if (first() == nullptr) return false;
   run_first();

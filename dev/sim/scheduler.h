@@ -35,6 +35,8 @@ class SimScheduler {
   // Makes run_until() return after the current event.
   void stop() { stopped_ = true; }
   bool stopped() const { return stopped_; }
+  // Stops, and destroys the pending tasks. Call it while the objects that they refer to still exist.
+  void shut_down();
 
   // Random numbers for delays and faults. All randomness of a run derives from here.
   Random& random() { return random_; }

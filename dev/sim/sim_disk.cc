@@ -29,9 +29,7 @@ std::vector<std::string> split(const std::string& path) {
 
 }  // namespace
 
-SimDisk::SimDisk(uint64_t seed) : random_(seed), boot_(seed, 0), root_(std::make_shared<Node>()) {
-  root_->directory = true;
-}
+SimDisk::SimDisk(uint64_t seed) : random_(seed), root_(std::make_shared<Node>()) { root_->directory = true; }
 
 SimDisk::~SimDisk() = default;
 
@@ -50,6 +48,17 @@ absl::Status SimDisk::begin(const DiskOperation& operation) {
 }
 
 bool SimDisk::strikes(uint32_t ppm) { return ppm != 0 && random_.chance(ppm, kMillion); }
+
+absl::Status SimDisk::give_error(std::string_view operation, std::string_view path) {
+  given_.error = true;
+  return io_error(operation, path);
+}
+
+absl::Status SimDisk::give_shortage(std::string_view operation, std::string_view path) {
+  given_.shortage = true;
+  ++shortages_;
+  return failure(absl::StatusCode::kResourceExhausted, operation, path, "No space left on device");
+}
 
 SimDisk::NodePointer SimDisk::find(const std::string& path) const {
   NodePointer node = root_;
@@ -124,6 +133,8 @@ absl::Status SimDisk::rename(const std::string& from, const std::string& to) {
       return failure(absl::StatusCode::kAlreadyExists, "rename", to, "Directory not empty");
   }
   change_names({{from_parent, from_name, nullptr}, {to_parent, to_name, node}});
+  for (DiskDamage& each : damage_)
+    if (each.path == from) each.path = to;
   if (renamed_) renamed_(from);
   return absl::OkStatus();
 }
@@ -177,9 +188,9 @@ absl::Status SimDisk::sync_directory(const std::string& path) {
   const NodePointer node = find(path);
   if (!node || !node->directory) return not_found("fsync", path);
   if (loses_sync(node)) return absl::OkStatus();
-  if (strikes(faults_.sync_error_ppm)) return io_error("fsync", path);
+  if (strikes(faults_.sync_error_ppm)) return give_error("fsync", path);
   commit_names(node.get());
-  if (lied_about_.erase(node) != 0) under_way_->lied_before = node;
+  if (std::erase(lied_about_, node) != 0 && under_way_) under_way_->lied_before = node;
   ++syncs_;
   return absl::OkStatus();
 }
@@ -241,7 +252,10 @@ absl::StatusOr<bool> SimDisk::is_directory(const std::string& path) {
 absl::StatusOr<env::DiskSpace> SimDisk::disk_space(const std::string& path) {
   MutexLock lock(mutex_);
   if (faults_.capacity_bytes == UINT64_MAX) return FileSystem::disk_space(path);
-  return env::DiskSpace{faults_.capacity_bytes, free_bytes()};
+  const env::DiskSpace space{faults_.capacity_bytes, free_bytes()};
+  constexpr uint64_t kLargeRequestBytes = 2 << 20;
+  if (space.available_bytes < kLargeRequestBytes + 2 * space.low_bytes()) give_shortage("statfs", path).IgnoreError();
+  return space;
 }
 
 SimDisk* SimDisk::last_opened_on() { return last_opened; }
@@ -258,7 +272,7 @@ std::shared_ptr<void> SimDisk::mirror(env::File& file, std::span<char> memory) {
 
 bool SimDisk::loses_sync(const NodePointer& node) {
   if (!strikes(faults_.lost_sync_ppm)) return false;
-  lied_about_.insert(node);
+  if (!std::ranges::contains(lied_about_, node)) lied_about_.push_back(node);
   return true;
 }
 
@@ -278,9 +292,9 @@ void SimDisk::halt() {
 void SimDisk::crash(Unsynced unsynced, env::Instant at) {
   MutexLock lock(mutex_);
   halted_ = false;
-  ++boot_.second;
   drop_handles();
   undo_sync(at);
+  if (!lied_about_.empty()) damage_.emplace_back();
   lied_about_.clear();
   // Keeps all, nothing or a random part.
   crash_names(unsynced == Unsynced::gone ? 0 : random_.below(5));
@@ -298,11 +312,6 @@ void SimDisk::crash(Unsynced unsynced, env::Instant at) {
   }
 }
 
-std::string SimDisk::boot_id() const {
-  const MutexLock lock(mutex_);
-  return fmt::format("{}-{}", boot_.first, boot_.second);
-}
-
 // Call it before the write. The fsync under way can no longer be undone, unless this write can be undone too.
 void SimDisk::note_write(const NodePointer& file, uint64_t offset, size_t bytes) {
   if (!under_way_ || under_way_->later || under_way_->file == file || bytes > kSectorBytes ||
@@ -317,7 +326,7 @@ void SimDisk::undo_sync(env::Instant not_returned_by) {
   Sync& sync = *under_way_;
   if (sync.later) sync.later->file->write(sync.later->offset, sync.later->before);
   if (sync.file) sync.file->undo(sync.persisted);
-  if (sync.lied_before) lied_about_.insert(sync.lied_before);
+  if (sync.lied_before) lied_about_.push_back(sync.lied_before);
   for (auto entry = sync.before.rbegin(); entry != sync.before.rend(); ++entry)
     set_entry(entry->directory->durable_entries, *entry);
   pending_names_.insert(pending_names_.begin(), std::make_move_iterator(sync.changes.begin()),
@@ -371,7 +380,7 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
     return made;
   };
   MutexLock copy_lock(copy->mutex_);
-  copy->boot_ = boot_;
+  copy->damage_ = damage_;
   copy->root_ = copy_node(root_);
   for (const NameChange& change : pending_names_) {
     NameChange copied;
@@ -384,6 +393,8 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
 void SimDisk::mount(std::unique_ptr<SimDisk> volume) {
   const MutexLock lock(mutex_), volume_lock(volume->mutex_);
   root_ = std::move(volume->root_);
+  damage_ = std::move(volume->damage_);
+  given_.damage |= !damage_.empty();
   pending_names_ = std::move(volume->pending_names_);
   under_way_.reset();
   lied_about_.clear();
@@ -392,6 +403,7 @@ void SimDisk::mount(std::unique_ptr<SimDisk> volume) {
 void SimDisk::wipe() {
   MutexLock lock(mutex_);
   drop_handles();
+  damage_.clear();
   pending_names_.clear();
   under_way_.reset();
   lied_about_.clear();
@@ -429,6 +441,7 @@ void SimDisk::flip_bit(const std::string& path, uint64_t offset, int bit) {
   MutexLock lock(mutex_);
   const NodePointer node = find(path);
   CHECK(node && !node->directory && offset < node->size, "no byte {} in {}", offset, path);
+  note_damage(path, offset, 1);
   node->flip_bits(offset, static_cast<uint8_t>(1 << bit));
 }
 
@@ -437,13 +450,84 @@ void SimDisk::overwrite(const std::string& path, uint64_t offset, std::string_vi
   CHECK(before.size() == bytes.size(), "{} is too short", path);
   MutexLock lock(mutex_);
   const NodePointer node = find(path);
+  for (uint64_t at = offset, end = offset + bytes.size(); at < end && before != bytes;
+       at += kPageBytes - at % kPageBytes)
+    note_damage(path, at, std::min(end - at, kPageBytes - at % kPageBytes));
   for (size_t i = 0; i < bytes.size(); ++i)
     if (before[i] != bytes[i]) node->flip_bits(offset + i, static_cast<uint8_t>(before[i] ^ bytes[i]));
 }
 
 void SimDisk::make_unreadable(const std::string& path, uint64_t offset) {
   MutexLock lock(mutex_);
-  find(path)->bad_sectors.insert(offset / kSectorBytes);
+  if (!find(path)->bad_sectors.insert(offset / kSectorBytes).second) return;
+  note_damage(path, offset - offset % kSectorBytes, kSectorBytes);
+  damage_.back().is_unreadable = true;
+}
+
+void SimDisk::note_damage(const std::string& path, uint64_t offset, uint64_t size) {
+  std::string page(kPageBytes, '\0');
+  find(path)->read(offset - offset % kPageBytes, page.data(), page.size());
+  damage_.push_back({.path = path, .offset = offset, .size = size, .page_before = std::move(page)});
+  given_.damage = true;
+}
+
+void SimDisk::begin_process() {
+  const MutexLock lock(mutex_);
+  given_ = {.damage = !damage_.empty()};
+}
+
+GivenFaults SimDisk::given_faults() const {
+  const MutexLock lock(mutex_);
+  return given_;
+}
+
+uint64_t SimDisk::shortages() const {
+  const MutexLock lock(mutex_);
+  return shortages_;
+}
+
+std::vector<DiskDamage> SimDisk::damage() const {
+  const MutexLock lock(mutex_);
+  return damage_;
+}
+
+void SimDisk::forget_damage(const std::function<bool(const DiskDamage&)>& is_repaired) {
+  std::vector<DiskDamage> left = damage();
+  std::erase_if(left, is_repaired);
+  const MutexLock lock(mutex_);
+  damage_ = std::move(left);
+}
+
+void SimDisk::undo_damage(size_t kept, GivenFaults given) {
+  const MutexLock lock(mutex_);
+  for (; damage_.size() > kept; damage_.pop_back()) {
+    const DiskDamage& last = damage_.back();
+    const NodePointer node = find(last.path);
+    if (last.is_unreadable) node->bad_sectors.erase(last.offset / kSectorBytes);
+    for (uint64_t at = last.offset; at < last.offset + last.size; ++at) {
+      char now = 0;
+      node->read(at, &now, 1);
+      if (const auto bits = static_cast<uint8_t>(now ^ last.page_before[at % kPageBytes])) node->flip_bits(at, bits);
+    }
+  }
+  given_.damage = given.damage;
+}
+
+std::pair<std::string, std::set<uint64_t>> SimDisk::peek_undamaged(const std::string& path) const {
+  const MutexLock lock(mutex_);
+  const NodePointer node = find(path);
+  if (!node) return {};
+  // Most of a WAL segment is preallocated.
+  std::string bytes(std::min<uint64_t>(node->size, node->pages.size() * kPageBytes), '\0');
+  node->read(0, bytes.data(), bytes.size());
+  std::set<uint64_t> corrupt;
+  for (const auto [offset, bits] : node->flipped) {
+    if (offset < bytes.size()) bytes[offset] = static_cast<char>(bytes[offset] ^ bits);
+    corrupt.insert(offset);
+  }
+  for (const uint64_t sector : node->bad_sectors)
+    for (uint64_t i = 0; i < kSectorBytes; ++i) corrupt.insert(sector * kSectorBytes + i);
+  return {std::move(bytes), std::move(corrupt)};
 }
 
 void SimDisk::write_back(const std::string& path) {

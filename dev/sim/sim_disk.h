@@ -1,5 +1,5 @@
-// In-memory file system that can simulate power cuts, lost fsyncs, errors and slow operations. The simulator and the
-// crash tests use it. The same seed and the same calls give the same result.
+// SimDisk is an in-memory file system that simulates power cuts, lost fsyncs, errors and slow operations. The simulator
+// and the crash tests use it. The same seed and the same calls give the same result.
 //
 // After crash(), everything that env/file_system.h promises is still there, and a random part of the rest:
 //  - Of a file's unsynced data, any subset of 512-byte sectors. Of an unsynced change of length, the old length, the
@@ -65,6 +65,21 @@ struct DiskFaults {
   uint64_t capacity_bytes = UINT64_MAX;  // ENOSPC above it; preallocated bytes count
 };
 
+// An injected corruption, within one page of a file. Without a path: a power cut has destroyed fsynced data.
+struct DiskDamage {
+  std::string path;  // follows renames
+  uint64_t offset = 0, size = 0;
+  std::string page_before;
+  bool is_unreadable = false;
+};
+
+// What a disk has done to one process.
+struct GivenFaults {
+  bool error = false;     // an operation has failed with an injected EIO
+  bool shortage = false;  // an operation has failed with ENOSPC, or the disk has reported that it is nearly full
+  bool damage = false;    // the disk has had corruption
+};
+
 // Returns the virtual time that an operation takes; take_busy_time() returns the sum. Called with the disk's lock held.
 using DiskLatency = std::function<env::Duration(const DiskOperation&)>;
 // Called before each operation, without locks held. If it returns an error, the operation isn't performed and the
@@ -86,7 +101,6 @@ class SimDisk final : public env::FileSystem {
   absl::StatusOr<bool> exists(const std::string& path) override;
   absl::StatusOr<bool> is_directory(const std::string& path) override;
   absl::StatusOr<env::DiskSpace> disk_space(const std::string& path) override;  // with DiskFaults::capacity_bytes
-  std::string boot_id() const override;  // depends on the seed, and changes with crash()
 
   // For simulated_lmdb.h. mirror() keeps `memory` equal to an open file of this disk, until the result is destroyed.
   static SimDisk* last_opened_on();                                       // by this thread
@@ -138,6 +152,19 @@ class SimDisk final : public env::FileSystem {
   uint64_t used_bytes() const;
   uint64_t syncs() const;  // number of successful fsyncs of files and directories
 
+  // The disk's own record of the injected faults. The checkers rely on it, and not on what a member says about its disk.
+  void begin_process();
+  GivenFaults given_faults() const;  // since begin_process()
+  uint64_t shortages() const;        // how often any process was given GivenFaults::shortage
+  // A program may copy corrupt bytes elsewhere, so the list keeps an item even after its file was rewritten.
+  std::vector<DiskDamage> damage() const;
+  void forget_damage(const std::function<bool(const DiskDamage&)>& is_repaired);
+  // Reverts the damage after the first `kept` items, before which given_faults() was `given`. Nothing else may have
+  // changed the disk since.
+  void undo_damage(size_t kept, GivenFaults given);
+  // Returns a file as it was written, maybe without zeros at its end, and the offsets at which it is corrupt now.
+  std::pair<std::string, std::set<uint64_t>> peek_undamaged(const std::string& path) const;
+
  private:
   friend class SimFile;
   using Node = DiskNode;
@@ -180,6 +207,10 @@ class SimDisk final : public env::FileSystem {
   void crash_names(uint64_t keep_of_four) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void drop_handles() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   bool strikes(uint32_t ppm) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::Status give_error(std::string_view operation, std::string_view path) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::Status give_shortage(std::string_view operation, std::string_view path) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Call it before the file changes.
+  void note_damage(const std::string& path, uint64_t offset, uint64_t size) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   uint64_t used() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   uint64_t free_bytes() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
@@ -191,14 +222,16 @@ class SimDisk final : public env::FileSystem {
   std::function<void(std::string_view)> renamed_ ABSL_GUARDED_BY(mutex_);
   DiskHook hook_ ABSL_GUARDED_BY(mutex_);
   std::function<env::Instant()> returns_ ABSL_GUARDED_BY(mutex_);
-  uint64_t generation_ ABSL_GUARDED_BY(mutex_) = 1;             // open files of an older generation are invalid
-  std::pair<uint64_t, uint64_t> boot_ ABSL_GUARDED_BY(mutex_);  // the seed, and the number of power cuts
+  uint64_t generation_ ABSL_GUARDED_BY(mutex_) = 1;  // open files of an older generation are invalid
   bool halted_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t syncs_ ABSL_GUARDED_BY(mutex_) = 0;
+  GivenFaults given_ ABSL_GUARDED_BY(mutex_);
+  uint64_t shortages_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::vector<DiskDamage> damage_ ABSL_GUARDED_BY(mutex_);
   NodePointer root_ ABSL_GUARDED_BY(mutex_);
   std::vector<NameChange> pending_names_;  // not yet durable, in order
   std::optional<Sync> under_way_;
-  std::set<NodePointer> lied_about_;  // nodes whose fsync was lost
+  std::vector<NodePointer> lied_about_;  // nodes whose fsync was lost
 };
 
 }  // namespace holdfast::sim

@@ -24,12 +24,12 @@ class SimFile final : public env::File {
     RETURN_IF_ERROR(disk_.begin({DiskAction::read, path_, offset, size}));
     MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("read"));
-    if (disk_.strikes(disk_.faults_.read_error_ppm)) return io_error("read", path_);
+    if (disk_.strikes(disk_.faults_.read_error_ppm)) return disk_.give_error("read", path_);
     if (offset >= node_->size) return size_t{0};
     size = std::min<uint64_t>(size, node_->size - offset);
     if (const auto bad = node_->bad_sectors.lower_bound(offset / kSectorBytes);
         bad != node_->bad_sectors.end() && *bad * kSectorBytes < offset + size)
-      return io_error("read", path_);
+      return disk_.give_error("read", path_);
     node_->read(offset, buffer, size);
     return size;
   }
@@ -44,7 +44,7 @@ class SimFile final : public env::File {
       // A failed write ends at a sector boundary.
       const uint64_t end = (offset + disk_.random_.below(data.size() + 1)) / kSectorBytes * kSectorBytes;
       if (end > offset) node_->write(offset, data.substr(0, end - offset));
-      return io_error("write", path_);
+      return disk_.give_error("write", path_);
     }
     const uint64_t free_bytes = disk_.free_bytes();
     if (node_->bytes_to_allocate(offset, data.size()) > free_bytes) {
@@ -52,7 +52,7 @@ class SimFile final : public env::File {
       const uint64_t limit = hole != node_->holes.end() ? *hole * kPageBytes : node_->size + free_bytes;
       const uint64_t fits = limit > offset ? std::min<uint64_t>(data.size(), limit - offset) : 0;
       node_->write(offset, data.substr(0, fits));
-      return failure(absl::StatusCode::kResourceExhausted, "write", path_, "No space left on device");
+      return disk_.give_shortage("write", path_);
     }
     node_->write(offset, data);
     return absl::OkStatus();
@@ -77,8 +77,7 @@ class SimFile final : public env::File {
     MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("fallocate"));
     if (size <= node_->size) return absl::OkStatus();
-    if (size - node_->size > disk_.free_bytes())
-      return failure(absl::StatusCode::kResourceExhausted, "fallocate", path_, "No space left on device");
+    if (size - node_->size > disk_.free_bytes()) return disk_.give_shortage("fallocate", path_);
     node_->resize(size);
     return absl::OkStatus();
   }
@@ -87,8 +86,7 @@ class SimFile final : public env::File {
     RETURN_IF_ERROR(disk_.begin({DiskAction::preallocate, path_, offset, bytes}));
     MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("fallocate"));
-    if (node_->bytes_to_allocate(offset, bytes) > disk_.free_bytes())
-      return failure(absl::StatusCode::kResourceExhausted, "fallocate", path_, "No space left on device");
+    if (node_->bytes_to_allocate(offset, bytes) > disk_.free_bytes()) return disk_.give_shortage("fallocate", path_);
     node_->allocate(offset, bytes);
     return absl::OkStatus();
   }
@@ -149,10 +147,10 @@ class SimFile final : public env::File {
       // until a crash, which reverts them.
       node_->forgotten_pages.merge(node_->dirty_pages);
       node_->dirty_pages.clear();
-      return io_error(operation, path_);
+      return disk_.give_error(operation, path_);
     }
     disk_.under_way_ = SimDisk::Sync{.returns = disk_.returns(), .file = node_, .persisted = node_->persist()};
-    if (disk_.lied_about_.erase(node_) != 0) disk_.under_way_->lied_before = node_;
+    if (std::erase(disk_.lied_about_, node_) != 0) disk_.under_way_->lied_before = node_;
     ++disk_.syncs_;
     return absl::OkStatus();
   }

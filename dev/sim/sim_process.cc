@@ -83,6 +83,11 @@ SimExecutor& SimProcess::add_executor(std::string name) {
 
 void SimProcess::die(std::string_view message) { throw ProcessDied{std::string(message)}; }
 
+void SimProcess::restart(std::string_view message) {
+  wants_restart_ = true;
+  die(message);
+}
+
 void SimProcess::kill() {
   if (!alive_) return;
   alive_ = false;

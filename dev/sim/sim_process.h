@@ -131,7 +131,7 @@ class SimSecretRandom final : public env::SecretRandom {
   Random random_;
 };
 
-// Thrown by die() and caught by the executor.
+// Thrown by die() and restart(), and caught by the executor. A failed CHECK doesn't throw, but aborts the simulator.
 struct ProcessDied {
   std::string message;
 };
@@ -162,6 +162,8 @@ class SimProcess final : public env::Process {
   void on_death(std::function<void(std::string message)> told) { on_death_ = std::move(told); }
 
   [[noreturn]] void die(std::string_view message) override;
+  [[noreturn]] void restart(std::string_view message) override;
+  bool wants_restart() const { return wants_restart_; }
   // Kills the process. May be called from one of its tasks, which then runs to completion.
   void kill();
   bool alive() const { return alive_; }
@@ -207,6 +209,7 @@ class SimProcess final : public env::Process {
   bool alive_ = true;
   env::Instant ended_at_{0};
   bool paused_ = false;
+  bool wants_restart_ = false;
 };
 
 class SimExecutor final : public env::Executor {

@@ -194,6 +194,14 @@ absl::Status SimulatedBackup::check_time(const backup::BackupReader& reader, con
                                          utc_text(target.time.value_or(0)), found.value, earliest.value, latest.value));
 }
 
+std::optional<std::string> SimulatedBackup::find_needless_timeline() {
+  const auto repository = backup::open_repository(reliable_, options_.keys);
+  if (!repository.ok() || damages_objects_ || !wrong_clocks_.empty()) return std::nullopt;
+  for (const backup::StoredTimeline& timeline : backup::read_catalog(reliable_, *repository))
+    if (backup::timeline_number(timeline.info.name) > 1) return timeline.info.cause;
+  return std::nullopt;
+}
+
 Verdict SimulatedBackup::check() {
   const auto repository = backup::open_repository(reliable_, options_.keys);
   if (!repository.ok()) return {};  // Simulation has judged that

@@ -47,6 +47,8 @@ class SimulatedBackup {
   bool has_log_objects() const;
   // True if the member has once stored that its cluster owns the repository, and hasn't been moved or rolled back.
   bool knows_owner(const Machine& machine) const;
+  // Returns the cause of a timeline after the first one, unless damaged objects or a wrong clock explain it.
+  std::optional<std::string> find_needless_timeline();
   Verdict check();
 
  private:

@@ -13,7 +13,6 @@
 
 #include "base/check.h"
 #include "sim/sim_disk.h"
-#include "sim/sim_process.h"
 
 namespace holdfast::sim {
 
@@ -122,9 +121,6 @@ int sim_munmap(void* map, size_t size) {
   process.mirrors.erase(map);
   return munmap(map, size);
 }
-
-// If LMDB was splitting or merging pages, the transaction can't be aborted safely, and the simulator may still crash.
-[[noreturn]] void sim_abort() { throw ProcessDied{std::string(kLmdbAborted)}; }
 
 // Some builds of LMDB call these names.
 [[gnu::alias("sim_open")]] int sim_open64(const char*, int, ...);

@@ -6,12 +6,8 @@
 #pragma once
 
 #include <cstdint>
-#include <string_view>
 
 namespace holdfast::sim {
-
-// The message of the ProcessDied that is thrown when an assertion of LMDB fails.
-inline constexpr std::string_view kLmdbAborted = "LMDB has aborted";
 
 // Returns how many reads of a database this thread has begun, apart from the first of each reader.
 uint64_t database_reads();

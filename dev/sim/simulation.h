@@ -5,8 +5,10 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "env/clock.h"
+#include "sim/excuses.h"
 #include "sim/swarm.h"
 
 namespace holdfast::sim {
@@ -42,11 +44,9 @@ struct SimReport {
   uint64_t rights_changes = 0;
   uint64_t denied = 0;  // operations without permission
   uint64_t digest = 0;
-  bool lost_majority = false;  // so the cluster had to wait, and only safety was checked
-  bool undecided = false;      // a checker gave up its search
   EnumSet<Feature> features;
   EnumSet<FaultKind> fault_kinds;
-  std::string lost_data;  // with lost_majority: what the corruption has left no copy of
+  std::vector<UsedExcuse> excuses;
   std::string violation;  // empty: none
 };
 

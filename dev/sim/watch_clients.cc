@@ -94,12 +94,18 @@ class WatchClients::Client {
 class WatchClients::DirectWatch final : public Client {
  public:
   using Client::Client;
+  void stall() {
+    is_stalled_ = true;
+    record_.key = "a";
+    record_.end = kNoEnd;
+  }
 
  private:
   void step() override {
     arm();
     if (watch_ != nullptr && (ended_ || machine_->starts() != start_ || !machine_->serving())) watch_ = nullptr;
     if (watch_ == nullptr) return connect(draw_machine());
+    if (is_stalled_ && !all_.settled_) return;
     if (follow_compaction()) return;
     if (!all_.settled_ && random_.chance(1, 30)) return watch_.reset();
     on_machine([this] {
@@ -110,7 +116,7 @@ class WatchClients::DirectWatch final : public Client {
   }
 
   void on_applied(Machine& machine) override {
-    if (prompt_ && watch_ != nullptr && &machine == machine_) follow_compaction();
+    if (prompt_ && !is_stalled_ && watch_ != nullptr && &machine == machine_) follow_compaction();
   }
   // After a new compaction, may start again at its revision, while its records are still being deleted.
   bool follow_compaction() {
@@ -153,8 +159,9 @@ class WatchClients::DirectWatch final : public Client {
     joined_.Clear();
     const size_t windows[] = {1, 4, SIZE_MAX};
     watch_ = std::make_shared<SlowWatchStream>(
-        machine, SlowWatchStream::Client{[this](const auto& response) { receive(response); },
-                                         [this, window = windows[random_.below(3)]] { return unread_ >= window; }});
+        machine, SlowWatchStream::Client{
+                     [this](const auto& response) { receive(response); },
+                     [this, window = windows[is_stalled_ ? 0 : random_.below(3)]] { return unread_ >= window; }});
     on_machine([this] {
       watch_->hub().create(watch_->stream(), {.key = record_.key,
                                               .end = record_.end,
@@ -169,10 +176,11 @@ class WatchClients::DirectWatch final : public Client {
   Machine* machine_ = nullptr;
   uint64_t start_ = 0;                      // the machine's start count
   std::shared_ptr<SlowWatchStream> watch_;  // null: not connected
-  bool ended_ = false;                      // by the member
-  size_t unread_ = 0;                       // responses
-  etcdserverpb::WatchResponse joined_;      // the fragments of an incomplete response
-  int64_t compacted_ = 0;                   // as last seen
+  bool is_stalled_ = false;
+  bool ended_ = false;                  // by the member
+  size_t unread_ = 0;                   // responses
+  etcdserverpb::WatchResponse joined_;  // the fragments of an incomplete response
+  int64_t compacted_ = 0;               // as last seen
 };
 
 // Leaves it to the library to find members and to resume. Only a compaction or a refused token may end the watch.
@@ -232,6 +240,10 @@ WatchClients::WatchClients(SimScheduler& scheduler, std::vector<std::unique_ptr<
     else
       clients_.push_back(std::make_unique<DirectWatch>(*this, random_.next()));
   }
+  if (!knobs.stalls_a_watcher || !user.empty()) return;  // it doesn't log in
+  auto stalled = std::make_unique<DirectWatch>(*this, random_.next());
+  stalled->stall();
+  clients_.push_back(std::move(stalled));
 }
 
 WatchClients::~WatchClients() = default;
@@ -243,23 +255,25 @@ void WatchClients::start() {
 void WatchClients::learn(Machine& machine) {
   if (!machine.serving()) return;
   for (auto& client : clients_) client->on_applied(machine);
-  if (has_gap_) return;
   const std::shared_ptr<mvcc::Store> store = machine.member().info().store();  // shared with other readers
   const Revision current = store->current_revision();
   if (current.value <= known_) return;
   const size_t known_events = truth_.size();
-  const absl::Status status = store->visit_changes(Revision(known_ + 1), current, [&](const mvcc::Change& change) {
+  const int64_t from = std::max(known_ + 1, store->compacted_revision().value);
+  const absl::Status status = store->visit_changes(Revision(from), current, [&](const mvcc::Change& change) {
     truth_.push_back({change.deleted ? WatchEvent::Type::erase : WatchEvent::Type::put, std::string(change.pair.key),
                       std::string(change.pair.value), change.revision.main, change.revision.sub});
     return true;
   });
   if (backend::is_corrupt_read(status)) return truth_.resize(known_events);  // another member will supply them
-  has_gap_ = !status.ok();
+  if (!status.ok()) verdict_ = Verdict::violation(fmt::format("the changes from revision {} can't be read", from));
+  while (++known_ < from) unknown_.insert(known_);
   known_ = current.value;
 }
 
 void WatchClients::check_previous(int64_t revision, const KvPair& previous) {
-  if (has_gap_ || revision > known_) return;
+  const auto gap = unknown_.lower_bound(previous.mod_revision);
+  if (revision > known_ || (gap != unknown_.end() && *gap < revision)) return;
   const auto older = std::make_reverse_iterator(std::ranges::lower_bound(truth_, revision, {}, &WatchEvent::revision));
   const auto last = std::ranges::find(older, truth_.rend(), previous.key, &WatchEvent::key);
   if (last == truth_.rend() || last->revision != previous.mod_revision || last->value != previous.value)
@@ -272,13 +286,14 @@ bool WatchClients::complete() const {
 
 Verdict WatchClients::check() const {
   if (verdict_.violated()) return verdict_;
-  if (has_gap_) return {};
   for (const auto& client : clients_) {
-    for (const WatchRecord& record : client->earlier())
+    std::vector<WatchRecord> records = client->earlier();
+    records.emplace_back(client->record()).complete_to = client->next() - 1;
+    for (WatchRecord& record : records) {
+      for (WatchRecord::Response& response : record.responses)
+        std::erase_if(response.events, [this](const WatchEvent& event) { return unknown_.contains(event.revision); });
       if (Verdict verdict = check_watch(record, truth_); verdict.violated()) return verdict;
-    WatchRecord last = client->record();
-    last.complete_to = client->next() - 1;
-    if (Verdict verdict = check_watch(last, truth_); verdict.violated()) return verdict;
+    }
   }
   return {};
 }

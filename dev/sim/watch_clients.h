@@ -5,6 +5,7 @@
 #pragma once
 
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -30,7 +31,7 @@ class WatchClients {
   void learn(Machine& machine);
   // Returns true if all clients have received all changes.
   bool complete() const;
-  // Checks the events received so far. Skips the comparison if a change was compacted before it could be read.
+  // Checks the events received so far. Skips those of revisions that were compacted before they could be read.
   Verdict check() const;
 
   uint64_t events() const { return events_; }
@@ -49,8 +50,8 @@ class WatchClients {
   Random random_;
   std::vector<std::unique_ptr<Client>> clients_;
   std::vector<WatchEvent> truth_;
-  int64_t known_ = 1;  // highest revision in truth_
-  bool has_gap_ = false;
+  int64_t known_ = 1;          // highest revision in truth_
+  std::set<int64_t> unknown_;  // revisions that were compacted in the task that applied them
   bool settled_ = false;
   Verdict verdict_;  // a violation that a client has noticed
   uint64_t events_ = 0;

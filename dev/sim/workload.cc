@@ -6,6 +6,7 @@
 #include "apply/alarm_store.h"
 #include "base/check.h"
 #include "fmt/format.h"
+#include "sim/space_model.h"
 
 namespace holdfast::sim {
 
@@ -17,6 +18,9 @@ constexpr int kTxnOpsMax = 4;
 constexpr std::string_view kKeptKey = "a";
 constexpr env::Duration kHastyThinkMax = std::chrono::milliseconds(200);
 constexpr env::Duration kHastyTimeoutMax = std::chrono::milliseconds(500);
+constexpr env::Duration kChurnThinkMax = std::chrono::milliseconds(60);
+constexpr int kChurnStepsPerRound = 3, kChurnKeys = 20;
+constexpr size_t kChurnKeyBytes = 120, kChurnValueBytes = 700;
 constexpr env::Duration kOperatorPauseMax = std::chrono::seconds(2);
 }  // namespace
 
@@ -36,6 +40,7 @@ Workload::Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>
     if (knobs_.library)
       client.library = std::make_unique<LibraryClient>(scheduler_, machines_, knobs_, random_.next(), client.user);
   }
+  if (knobs_.churn_rounds > 0) add(0, {.churns = true});
   // Two more clients: the operator, and one for probe().
   add(0, {});
   add(0, {});
@@ -79,10 +84,11 @@ void Workload::operate(size_t at, OperatorStep chore) {
   };
   switch (chore) {
     case OperatorStep::look:
-      if (alarm != alarms.end()) return operate(at, OperatorStep::erase);
+      if (alarm != alarms.end() || (std::exchange(lacks_space_, false) && (stopped_ || random_.chance(1, 4))))
+        return operate(at, OperatorStep::erase);
       return !stopped_ && random_.chance(1, 8) ? operate(at, OperatorStep::defragment) : operate_later();
     case OperatorStep::erase:
-      return perform({.op = {.kind = KvKind::delete_range, .key = "k", .end = "l"}}, OperatorStep::compact);
+      return perform({.op = {.kind = KvKind::delete_range, .key = "j", .end = "l"}}, OperatorStep::compact);
     case OperatorStep::compact:
       return perform({.op = {.kind = KvKind::compact, .revision = latest_revision_}}, OperatorStep::defragment);
     case OperatorStep::defragment:
@@ -106,10 +112,13 @@ bool Workload::idle() const {
 
 void Workload::send_request_later(Client& client) {
   if (stopped_ || client.asking) return;
+  if (client.behavior.churns && churn_steps_ == kChurnStepsPerRound * knobs_.churn_rounds) return;
   client.asking = true;
-  const env::Duration most = client.behavior.hasty ? std::min(knobs_.think_max, kHastyThinkMax) : knobs_.think_max;
+  const env::Duration most = client.behavior.churns  ? kChurnThinkMax
+                             : client.behavior.hasty ? std::min(knobs_.think_max, kHastyThinkMax)
+                                                     : knobs_.think_max;
   int64_t wait = random_.between(knobs_.think_min.count(), most.count());
-  if (knobs_.rest_max.count() > 0 && random_.chance(1, 50))
+  if (knobs_.rest_max.count() > 0 && !client.behavior.churns && random_.chance(1, 50))
     wait += static_cast<int64_t>(random_.below(static_cast<uint64_t>(knobs_.rest_max.count())));
   scheduler_.after(env::Duration(wait), [this, &client] {
     client.asking = false;
@@ -223,7 +232,9 @@ void Workload::arrive(size_t at, std::shared_ptr<Call> call) {
                     });
     };
     EncodedRequest request = encode_request(call->request);
-    serve_call(machine, machine.root_context(), request.path, std::move(request.message), std::move(on_reply));
+    api::CallContext context = machine.root_context();
+    if (call->number % 2 == 0) context.refuse_at = scheduler_.now();  // as for a client with other endpoints
+    serve_call(machine, context, request.path, std::move(request.message), std::move(on_reply));
   });
 }
 
@@ -237,6 +248,7 @@ void Workload::finish(Call& call, KvResponse result) {
   client.busy = false;
   if (result.outcome == Outcome::ok) ++counts_.acknowledged;
   if (result.outcome == Outcome::unknown) ++counts_.unknown;
+  lacks_space_ |= is_refused_for_space(result.status);
   if (call.request.kind == Kind::kv) {
     learn(call.request.op, result);
     recorder_.finish(call.entry, result.outcome, result.result);
@@ -442,7 +454,22 @@ bool Workload::draw_lease_request(Request& request) {
   }
 }
 
+KvOp Workload::next_churn() {
+  const int step = churn_steps_++ % kChurnStepsPerRound;
+  if (step == 1) return {.kind = KvKind::delete_range, .key = "j", .end = "k"};
+  if (step == 2) return {.kind = KvKind::compact, .revision = latest_revision_};
+  KvOp txn{.kind = KvKind::txn};
+  for (int i = 0; i < kChurnKeys; ++i) {
+    const uint64_t number = next_value_++;
+    txn.then_ops.push_back({.kind = KvKind::put,
+                            .key = fmt::format("j{:.<{}}", number, kChurnKeyBytes),
+                            .value = fmt::format("v{:.<{}}", number, kChurnValueBytes)});
+  }
+  return txn;
+}
+
 Workload::Request Workload::draw_request(const Client& client) {
+  if (client.behavior.churns) return {.op = next_churn()};
   Request request;
   if (client.behavior.reader) {
     request.op = random_.chance(1, 8) ? KvOp{.kind = KvKind::txn, .compares = {draw_compare()}} : draw_range(false);

@@ -48,6 +48,7 @@ class Workload {
     bool loyal = false;   // usually stays with its machine, whatever happens there
     bool reader = false;  // only reads, so it never waits for a write
     bool hasty = false;   // has short pauses and timeouts
+    bool churns = false;  // see ClientKnobs::churn_rounds
   };
   struct Client {
     int id = 0;
@@ -110,6 +111,7 @@ class Workload {
   void learn_lease(const Request& request, env::Instant asked, bool had_key, const KvResponse& result);
 
   Request draw_request(const Client& client);
+  KvOp next_churn();
   KvOp draw_operation();
   KvOp draw_put();
   KvOp draw_range(bool in_txn);
@@ -129,6 +131,8 @@ class Workload {
   Counts counts_;
   std::vector<Client> clients_;
   bool stopped_ = true;
+  bool lacks_space_ = false;  // a write was refused since the operator last looked
+  int churn_steps_ = 0;
   uint64_t next_value_ = 1;
   // What clients know from responses. It is used to draw comparisons that hold and past revisions that exist.
   int64_t latest_revision_ = 1;

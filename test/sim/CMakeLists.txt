@@ -1,5 +1,5 @@
 holdfast_test(sim_test
-  SOURCES boot_test.cc checkers_test.cc cluster_parts_test.cc exhaustive_corruption_test.cc history_file_test.cc
+  SOURCES admission_test.cc boot_test.cc checkers_test.cc cluster_parts_test.cc exhaustive_corruption_test.cc history_file_test.cc
           kv_model_test.cc linearizability_test.cc mistakes_test.cc sim_disk_test.cc world_test.cc
   DEPENDS sim_disk sim_world sim)
 
@@ -30,3 +30,7 @@ holdfast_simulation(engine 50 --engine)
 # A member whose writes are blocked by corruption misses changes of the voters.
 holdfast_command_test(simulation_stale_voters COMMAND holdfast-sim --seed=17992454694745 --all-modes NEEDS holdfast-sim
                       PARTS simulator BUSY)
+# LMDB must not meet a branch with one child, a corrupt page after two merges, or an empty leaf.
+foreach(seed 1799500005202 1799500005993 700424)
+  holdfast_command_test(simulation_${seed} COMMAND holdfast-sim --seed=${seed} --engine NEEDS holdfast-sim PARTS optimized BUSY)
+endforeach()

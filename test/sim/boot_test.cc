@@ -3,6 +3,7 @@
 #include "consensus/request_proposer.h"
 #include "datadir/member_identity.h"
 #include "sim_cluster.h"
+#include "wal/parity.h"
 #include "wal/record.h"
 
 namespace holdfast::sim {
@@ -112,7 +113,7 @@ TEST(BootFormat, IsRaisedBeforeTheWalIsRepaired) {
   cluster.start();
   Machine::Backup data = with_corrupt_database(cluster[0]);
   data.files.erase("/data/member/snap/db.diverged");
-  data.files.at("/data/member/wal/0000000000000000-0000000000000000.wal").at(200) ^= 1;
+  data.files.at("/data/member/wal/0000000000000000-0000000000000000.wal").at(wal::kSlotsEnd + 200) ^= 1;
   expect_format_before_wal(cluster, data);
 }
 
@@ -189,8 +190,8 @@ bool has_key(Machine& machine, std::string_view key) {
   return machine.serving() && machine.member().info().store()->read().range(key, {}, {})->count == 1;
 }
 
-// A bare quorum acknowledges a write. Then all machines lose power, and one follower's disk loses the write without a
-// trace (docs/decisions/0130). The parameter lists the process starts: L for the members that still have the write, F for
+// A bare quorum acknowledges a write. Then all machines lose power, and one follower's disk loses the sector with
+// that write. The parameter lists the process starts: L for the members that still have the write, F for
 // that follower, and B for those that are behind. Each dot is a pause of five seconds.
 class BootAfterPowerFailure : public testing::TestWithParam<std::string_view> {
  protected:
@@ -204,15 +205,20 @@ class BootAfterPowerFailure : public testing::TestWithParam<std::string_view> {
     const std::string_view roles = members == 3 ? "LFB" : "LFLBB";
     const auto machine_at = [&](size_t i) -> Machine& { return cluster[(leader.address().value + i) % roles.size()]; };
     Machine& forgetful = machine_at(1);
-    forgetful.disk().write_back(forgetful.config().witness_path());
-    forgetful.disk().set_faults({.lost_sync_ppm = 1'000'000});
-    forgetful.has_lost_fsyncs = true;
+    SimDisk& disk = forgetful.disk();
+    const std::string witness_path = forgetful.config().witness_path(),
+                      old_witness = disk.peek(witness_path, 0, SIZE_MAX);
+    disk.write_back(witness_path);
     for (size_t i = roles.find('B'); i < roles.size(); ++i)
       cluster.network.block(leader.address(), machine_at(i).address());
     put_key(cluster, "acknowledged");
     ASSERT_TRUE(has_key(leader, "acknowledged"));
-    for (auto& machine : cluster.machines) machine->crash(Machine::Loss::cache);
-    forgetful.disk().set_faults({});
+    for (auto& machine : cluster.machines) machine->crash(Machine::Loss::power);
+    disk.overwrite(witness_path, 0, old_witness);
+    const std::string segment = forgetful.wal_dir() + "/" + wal::SegmentName().text();
+    const size_t at = disk.peek(segment, 0, SIZE_MAX).find("acknowledged");
+    ASSERT_NE(at, std::string::npos);
+    disk.overwrite(segment, at / kSectorBytes * kSectorBytes, std::string(kSectorBytes, '\0'));
     cluster.network.heal();
 
     for (const char step : GetParam()) {
@@ -236,44 +242,43 @@ TEST_P(BootAfterPowerFailure, KeepsAWriteThatOneDiskHasLost) {
 }
 
 INSTANTIATE_TEST_SUITE_P(AllReturn, BootAfterPowerFailure,
-                         testing::Values("FBL", "FB.L", "F......B.L", "B......F.L", "F.F.B.L"));
-// These check that the wait ends.
-INSTANTIATE_TEST_SUITE_P(SomeStayDown, BootAfterPowerFailure, testing::Values("LF", "LB"));
+                         testing::Values("FBL", "FB......L", "F......B.L", "B......F.L", "F.F.B.L"));
+INSTANTIATE_TEST_SUITE_P(SomeStayDown, BootAfterPowerFailure, testing::Values("LF", "LB", "FB"));
 
-TEST(BootAfterReboot, RestartsDoNotProlongTheWaitForAMissingVoter) {
+TEST(BootAfterReboot, AQuorumElectsALeaderWithoutTheThirdVoter) {
   SimCluster cluster(quiet_knobs(3, 3));
   cluster.start();
   for (auto& machine : cluster.machines) machine->crash(Machine::Loss::power);
-  for (const bool has_leader : {false, true}) {
-    for (const size_t i : {0, 1}) cluster[i].crash(Machine::Loss::process), cluster[i].start();
-    cluster.run(std::chrono::seconds(8));
-    EXPECT_EQ(cluster.leader() != nullptr, has_leader);
-  }
+  for (const size_t i : {0, 1}) cluster[i].start();
+  cluster.run(4 * cluster[0].config().election_timeout());
+  EXPECT_NE(cluster.leader(), nullptr);
 }
 
 enum class WalHarm : uint8_t { torn_tail, torn_tail_and_corrupt_record, lost_end };
-// The second parameter is true if the database has the write too.
-class BootAfterRollbackOfTheOthers : public testing::TestWithParam<std::tuple<WalHarm, bool>> {};
+// The further parameters: the database has the write too; the survivor leads, so the others can't use its term again.
+class BootAfterRollbackOfTheOthers : public testing::TestWithParam<std::tuple<WalHarm, bool, bool>> {};
 
 // Rule 9 of docs/decisions/0117 must also hold for a member that repairs its WAL from the others.
 TEST_P(BootAfterRollbackOfTheOthers, KeepsItsCommittedEntries) {
-  const auto [harm, is_applied] = GetParam();
+  const auto [harm, is_applied, leads] = GetParam();
   Knobs knobs = quiet_knobs(3, 3);
   knobs.config.backend_batch_interval = std::chrono::seconds(is_applied ? 1 : 3600);
   SimCluster cluster(knobs);
   cluster.start();
   put_key(cluster, "common");
+  Machine& survivor = cluster[(cluster.leader()->address().value + (leads ? 0 : 1)) % 3];
+  std::vector<size_t> others = {0, 1, 2};
+  std::erase_if(others, [&](size_t i) { return &cluster[i] == &survivor; });
   const auto restart_others = [&](const auto& change) {
-    for (const size_t i : {1, 2}) cluster[i].crash(Machine::Loss::process);
-    for (const size_t i : {1, 2}) change(i), cluster[i].start();
+    for (const size_t i : others) cluster[i].crash(Machine::Loss::process);
+    for (const size_t i : others) change(i), cluster[i].start();
     cluster.run(std::chrono::seconds(8));
   };
   Machine::Backup old[3];
   restart_others([&](size_t i) { old[i] = cluster[i].back_up(); });
   put_key(cluster, "the only copy");
-  Machine& survivor = cluster[0];
   cluster.run(std::chrono::seconds(5));
-  const std::string last_key(2 * kSectorBytes, 'z');
+  const std::string last_key(2 * wal::kBlockBytes, 'z');
   if (harm == WalHarm::lost_end) put_key(cluster, last_key);
   survivor.crash(Machine::Loss::process);
   restart_others([&](size_t i) { cluster[i].restore(old[i]); });
@@ -290,7 +295,7 @@ TEST_P(BootAfterRollbackOfTheOthers, KeepsItsCommittedEntries) {
   if (harm == WalHarm::lost_end) survivor.disk().overwrite(path, last_record, std::string(used - last_record, '\0'));
   survivor.start();
   cluster.run(std::chrono::seconds(30));
-  if (harm == WalHarm::lost_end && !is_applied) {  // no log that it could start with has the entry
+  if (harm == WalHarm::lost_end) {  // no log that it could start with has the entry
     EXPECT_EQ(survivor.boot_state(), BootState::repairing);
     EXPECT_NE(survivor.boot_progress().find("other members lack entry"), std::string::npos) << survivor.boot_progress();
     return;
@@ -304,7 +309,71 @@ TEST_P(BootAfterRollbackOfTheOthers, KeepsItsCommittedEntries) {
 INSTANTIATE_TEST_SUITE_P(Boot, BootAfterRollbackOfTheOthers,
                          testing::Combine(testing::Values(WalHarm::torn_tail, WalHarm::torn_tail_and_corrupt_record,
                                                           WalHarm::lost_end),
+                                          testing::Bool(), testing::Bool()));
+
+// How the survivor's log would be brought up to date, and whether its term is ahead of the others'.
+enum class CatchUp : uint8_t { memory, wal, snapshot };
+class SurvivorOfARollback : public testing::TestWithParam<std::tuple<CatchUp, bool>> {};
+
+TEST_P(SurvivorOfARollback, KeepsItsWritesAndLetsTheOthersServe) {
+  const auto [catch_up, has_later_term] = GetParam();
+  Knobs knobs = quiet_knobs(3, 3);
+  if (catch_up != CatchUp::memory) knobs.config.snapshot_count = knobs.config.snapshot_catchup_entries = 2;
+  knobs.config.catches_up_from_files = catch_up == CatchUp::wal;
+  SimCluster cluster(knobs);
+  cluster.start();
+  const size_t first = cluster.leader()->address().value, second = (first + 1) % 3;
+  Machine& survivor = cluster[(first + 2) % 3];
+  const auto restart = [&](const auto& change) {
+    for (const size_t i : {first, second}) cluster[i].crash(Machine::Loss::process);
+    for (const size_t i : {first, second}) change(i), cluster[i].start();
+    cluster.run(std::chrono::seconds(8));
+  };
+  Machine::Backup old[3];
+  restart([&](size_t i) { old[i] = cluster[i].back_up(); });
+  for (int i = 0; i < (has_later_term ? 4 : 0); ++i) restart([](size_t) {});
+  put_key(cluster, "the only copy");
+  cluster.run(std::chrono::seconds(2));
+  survivor.crash(Machine::Loss::process);
+  restart([&](size_t i) { cluster[i].restore(old[i]); });
+  for (int i = 0; i < 40; ++i) put_key(cluster, "other history");
+
+  for (int start = 0; start < 2; ++start) {
+    survivor.start();
+    cluster.run(std::chrono::seconds(40));
+    EXPECT_EQ(survivor.member().info().fence(), consensus::Fence::other_history);
+    EXPECT_TRUE(has_key(survivor, "the only copy"));
+    EXPECT_FALSE(has_key(survivor, "other history"));
+    ASSERT_NE(cluster.leader(), nullptr);
+    EXPECT_TRUE(has_key(*cluster.leader(), "other history"));
+    survivor.crash(Machine::Loss::process);
+  }
+}
+
+INSTANTIATE_TEST_SUITE_P(Boot, SurvivorOfARollback,
+                         testing::Combine(testing::Values(CatchUp::memory, CatchUp::wal, CatchUp::snapshot),
                                           testing::Bool()));
+
+// The stray write stands for a fault of the memory, so it has a valid checksum.
+TEST(BootAfterDivergence, AnOutvotedMemberGetsTheDatabaseOfTheOthers) {
+  for (const bool leads : {false, true}) {
+    SimCluster cluster(quiet_knobs(3, 3));
+    cluster.on_ended = [&](Machine& machine) {
+      cluster.scheduler.after(std::chrono::seconds(1), [&machine] { machine.start(); });
+    };
+    cluster.start();
+    put_key(cluster, "first");
+    Machine& victim = cluster[(cluster.leader()->address().value + (leads ? 0 : 1)) % 3];
+    victim.member().info().store()->write().put("stray", "", {});
+    put_key(cluster, "second");
+    cluster.run(std::chrono::seconds(60));
+    EXPECT_EQ(cluster.ended.size(), 1u);
+    for (auto& machine : cluster.machines) {
+      EXPECT_TRUE(has_key(*machine, "second"));
+      EXPECT_FALSE(has_key(*machine, "stray"));
+    }
+  }
+}
 
 std::string entry_of(const Machine& machine) { return fmt::format("{}={}\n", machine.name(), machine.peer_url()); }
 

@@ -4,12 +4,29 @@
 #include <vector>
 
 #include "gtest/gtest.h"
+#include "sim/excuses.h"
 
 namespace holdfast::sim {
 namespace {
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;
+
+TEST(ExcuseCounts, EachExcuseAndTheirSumHaveACeiling) {
+  ExcuseCounts counts;
+  for (int i = 0; i < 3; ++i) counts.add_run({{Excuse::undecided, "history"}});
+  EXPECT_TRUE(counts.is_acceptable(3));
+  for (int i = 0; i < 3; ++i) counts.add_run({{Excuse::undecided, "history"}});
+  EXPECT_FALSE(counts.is_acceptable(1000));
+  EXPECT_TRUE(counts.describe(1000).contains("TOO OFTEN undecided: 6 of 1000 runs"));
+
+  ExcuseCounts mixed;
+  for (int i = 0; i < 35; ++i)
+    for (const Excuse excuse : {Excuse::lost_entry, Excuse::lost_page, Excuse::lost_record})
+      mixed.add_run({{excuse, "m0"}, {excuse, "m1"}});
+  EXPECT_TRUE(mixed.is_acceptable(11'000));
+  EXPECT_FALSE(mixed.is_acceptable(10'000));
+}
 
 // --- acknowledged writes ---
 

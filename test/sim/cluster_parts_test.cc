@@ -9,9 +9,11 @@
 #include "membership/cluster.h"
 #include "raft_internal.pb.h"
 #include "sim/administrator.h"
+#include "sim/data_copies.h"
 #include "sim/nemesis.h"
 #include "sim/peer_traffic.h"
 #include "sim/rights.h"
+#include "sim/space_model.h"
 #include "sim/workload.h"
 #include "sim_cluster.h"
 #include "test/throwing_process.h"
@@ -128,9 +130,7 @@ TEST(Nemesis, BreaksAndHealsEverything) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     SimCluster cluster(knobs, seed);
     Nemesis nemesis(cluster.scheduler, cluster.network, cluster.machines, cluster.knobs, cluster.log);
-    cluster.on_ended = [&](Machine& machine) {
-      EXPECT_TRUE(nemesis.excuses(machine, cluster.ended.back())) << cluster.ended.back();
-    };
+    cluster.on_ended = [&](Machine& machine) { EXPECT_TRUE(nemesis.explains_exit(machine)) << cluster.ended.back(); };
     cluster.start();
     nemesis.start();
     cluster.run(seconds(20));
@@ -151,15 +151,108 @@ TEST(Nemesis, BreaksAndHealsEverything) {
   EXPECT_GT(starts, 50u);
 }
 
-TEST(Nemesis, ToleratesOnlyInjectedFailures) {
-  SimCluster cluster(quiet_knobs(3, 3));
+TEST(Nemesis, ToleratesAnExitOnlyIfTheDiskHasFailedThatProcess) {
+  SimCluster cluster(quiet_knobs(1, 1));
   Nemesis nemesis(cluster.scheduler, cluster.network, cluster.machines, cluster.knobs, cluster.log);
+  std::vector<bool> explained;
+  cluster.on_ended = [&](Machine& machine) { explained.push_back(nemesis.explains_exit(machine)); };
+  Machine& machine = cluster[0];
+  const auto exit_with = [&](void (SimProcess::*exit)(std::string_view)) {
+    machine.rpc().post([&machine, exit] { (machine.process()->*exit)("it just ended"); });
+    cluster.run(seconds(30));
+  };
+  const auto fail_a_write = [&] {
+    machine.disk().set_faults({.write_error_ppm = 1'000'000});
+    EXPECT_FALSE((*machine.disk().open("/file", env::OpenMode::create_or_open))->write_at(0, "x").ok());
+    machine.disk().set_faults({});
+  };
   cluster.start();
-  EXPECT_FALSE(nemesis.excuses(cluster[1], "it just ended"));
-  cluster[1].crash(Machine::Loss::process);
-  cluster.run(seconds(60));
-  EXPECT_TRUE(cluster[1].down()) << "nobody starts it";
+  fail_a_write();
+  exit_with(&SimProcess::die);
+  ASSERT_TRUE(machine.serving());
+  exit_with(&SimProcess::die);
+  ASSERT_TRUE(machine.down()) << "nobody starts it";
+  cluster.start();
+  fail_a_write();
+  exit_with(&SimProcess::restart);  // which only corruption explains
+  EXPECT_EQ(explained, (std::vector<bool>{true, false, false}));
   cluster.end();
+}
+
+// --- the oracles ---
+
+// Flips a bit wherever the machine's file has `text`.
+void corrupt_text(Machine& machine, const std::string& path, std::string_view text) {
+  const std::string bytes = machine.disk().peek(path, 0, SIZE_MAX);
+  ASSERT_TRUE(bytes.contains(text));
+  for (size_t at = bytes.find(text); at != std::string::npos; at = bytes.find(text, at + 1))
+    machine.disk().flip_bit(path, at, 0);
+}
+
+void put_through(SimCluster& cluster, Machine& machine, const std::string& value) {
+  machine.rpc().post([&] {
+    EncodedRequest put = request_of({.kind = KvKind::put, .key = "key", .value = value}, 0);
+    serve_call(machine, machine.root_context(), put.path, std::move(put.message), [](const auto&) {});
+  });
+  cluster.run(seconds(1));
+}
+
+TEST(DataCopies, AValueIsLostOnlyIfEveryCopyIsCorrupt) {
+  SimCluster cluster(quiet_knobs(2, 2));
+  cluster.start();
+  for (const char* value : {"first value", "second value"}) put_through(cluster, cluster[0], value);
+  corrupt_text(cluster[0], cluster[0].database_path(), "first value");
+  corrupt_text(cluster[1], cluster[1].database_path(), "second value");
+  EXPECT_EQ(find_loss(cluster[0], cluster.machines), std::nullopt);
+  EXPECT_EQ(find_loss(cluster[1], cluster.machines), std::nullopt);
+  corrupt_text(cluster[1], cluster[1].database_path(), "first value");
+  EXPECT_EQ(find_loss(cluster[0], cluster.machines), Excuse::lost_record);
+}
+
+TEST(DataCopies, AnEntryIsLostOnlyIfEveryCopyIsCorrupt) {
+  Knobs knobs = quiet_knobs(2, 2);
+  knobs.config.backend_batch_interval = seconds(100);  // so that only the WALs have the values
+  SimCluster cluster(knobs);
+  cluster.start();
+  for (const char* value : {"first value", "a", "second value", "b", "c"}) put_through(cluster, cluster[0], value);
+  cluster.end();
+  const auto corrupt = [](Machine& machine, std::string_view text) {
+    for (const std::string& path : machine.disk().files_under(machine.wal_dir()))
+      if (path.ends_with(".wal")) corrupt_text(machine, path, text);
+  };
+  corrupt(cluster[0], "first value");
+  corrupt(cluster[1], "second value");
+  EXPECT_EQ(find_loss(cluster[0], cluster.machines), std::nullopt);
+  EXPECT_FALSE(has_damaged_wal_end(cluster[0]));
+  corrupt(cluster[1], "first value");
+  EXPECT_EQ(find_loss(cluster[0], cluster.machines), Excuse::lost_entry);
+}
+
+TEST(SpaceModel, CountsOnlyWhatNoRequestedCompactionFrees) {
+  Knobs knobs = quiet_knobs(1, 1);
+  knobs.config.quota_backend_bytes = 200'000;
+  SimCluster cluster(knobs);
+  cluster.start();
+  std::vector<std::string> violations;
+  SpaceModel model(cluster.scheduler, cluster.machines, knobs.config,
+                   [&](std::string what) { violations.push_back(std::move(what)); });
+  const auto refuse = [&] {
+    model.on_write(cluster[0], "Put",
+                   request_of({.kind = KvKind::put, .key = "key"}, 0).message)(error(EtcdError::no_space));
+  };
+  model.on_applied(cluster[0]);
+  for (int64_t revision = 2; revision < 20; ++revision)
+    model.on_change({.key = "key", .value = std::string(10'000, 'x'), .revision = revision});
+  refuse();
+  EXPECT_EQ(violations.size(), 0u);
+  model.on_compaction(19);
+  for (int second = 0; second < 40; ++second) {  // until no member can remember the old data
+    put_through(cluster, cluster[0], "value");
+    model.on_change({.key = "key", .revision = 20 + second});
+    model.on_applied(cluster[0]);
+  }
+  refuse();
+  EXPECT_EQ(violations.size(), 1u);
 }
 
 // --- the end of a process ---
@@ -407,7 +500,7 @@ TEST(Administrator, AddsAndRemovesMembersAndBecomesIdle) {
   Administrator administrator(cluster.scheduler, cluster.machines, cluster.knobs, cluster.log);
   cluster.initial_cluster = [&] { return administrator.initial_cluster(); };
   cluster.on_ended = [&](Machine& machine) {
-    EXPECT_TRUE(machine.died_joining()) << cluster.ended.back();
+    EXPECT_EQ(machine.last_exit().cause, OwnExit::Cause::failed_join) << cluster.ended.back();
     cluster.scheduler.after(milliseconds(100), [&machine] {
       if (machine.down() && machine.in_cluster()) machine.start();
     });
@@ -452,7 +545,7 @@ TEST(Machine, IsWipedAndRejoinsAsANewMember) {
   cluster[0].start();
   cluster.run(seconds(30));
   EXPECT_TRUE(cluster[0].down());
-  EXPECT_TRUE(cluster[0].died_joining());
+  EXPECT_EQ(cluster[0].last_exit().cause, OwnExit::Cause::failed_join);
 }
 
 }  // namespace

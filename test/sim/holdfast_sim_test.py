@@ -1,19 +1,36 @@
 #!/usr/bin/env python3
 """holdfast-sim as its users call it: same seed, same run; flags; what it says."""
+import contextlib
 import os
 import pathlib
 import re
+import signal
 import subprocess
+import time
 import unittest
+import unittest.mock
 
 SIM = os.environ["HOLDFAST_TOOLS"] + "/holdfast-sim"
 LINE = re.compile(r"^seed (\d+) members (\d) virtual ([\d.]+) s events (\d+) operations (\d+) acknowledged (\d+) "
                   r"unknown (\d+) faults (\d+) snapshots (\d+)/(\d+) members \+(\d+)/-(\d+) digest ([0-9a-f]{16})"
-                  r"( UNDECIDED| without a majority| without a copy of .*)?$")
+                  r"(( EXCUSED \S+ \S+)*)$")
 
 
 def run(*flags, binary=SIM):
     return subprocess.run([binary, *flags], capture_output=True, text=True, check=False)
+
+
+def runs_in(result):
+    return [line for line in result.stdout.splitlines() if line.startswith("seed ")]
+
+
+def children_of(parent):
+    children = set()
+    for status in pathlib.Path("/proc").glob("[0-9]*/status"):
+        with contextlib.suppress(OSError):
+            if f"\nPPid:\t{parent}\n" in status.read_text(errors="replace"):
+                children.add(int(status.parent.name))
+    return children
 
 
 class HoldfastSim(unittest.TestCase):
@@ -21,12 +38,27 @@ class HoldfastSim(unittest.TestCase):
         # Two processes: addresses and hash seeds differ, the run may not.
         first, second = run("--seeds=101..104"), run("--seeds=101..104", "--jobs=2")
         self.assertEqual(first.returncode, 0, first.stdout)
-        lines = first.stdout.splitlines()
+        lines = runs_in(first)
         self.assertEqual(len(lines), 4)
-        self.assertEqual(sorted(lines), sorted(second.stdout.splitlines()))
+        self.assertEqual(sorted(lines), sorted(runs_in(second)))
+        self.assertEqual(lines[-1:], runs_in(run("--seed=104")), "earlier seeds have no influence")
+        self.assertRegex(first.stdout, r"\nexcused: \d of 4 runs, ceiling 3\nfailed: 0 of 4 runs\n$")
         for line in lines:
             self.assertRegex(line, LINE)
         self.assertEqual(len({LINE.match(line)[13] for line in lines}), 4, "other seeds, other runs")
+
+    def test_a_crash_fails_only_its_seed(self):
+        with subprocess.Popen([SIM, "--seeds=1..2", "--hours=1000"], stdout=subprocess.PIPE, text=True) as batch:
+            aborted = set()
+            while len(aborted) < 2 and batch.poll() is None:
+                for pid in children_of(batch.pid) - aborted:
+                    os.kill(pid, signal.SIGABRT)
+                    aborted.add(pid)
+                time.sleep(0.01)
+            output = batch.stdout.read()
+        self.assertEqual(batch.returncode, 1)
+        self.assertIn("seed 1 crashed\nVIOLATION: the run has received SIGABRT", output)
+        self.assertIn("repeat: holdfast-sim --seed=2 --hours=1000 --trace", output)
 
     def test_trace_changes_nothing(self):
         quiet, traced = run("--seed=11"), run("--seed=11", "--trace")
@@ -75,7 +107,7 @@ class HoldfastSim(unittest.TestCase):
 
     def test_largest_seeds(self):
         result = run(f"--seeds={2**64 - 2}..{2**64 - 1}", "--until=1")
-        self.assertEqual((result.returncode, len(result.stdout.splitlines())), (0, 2))
+        self.assertEqual((result.returncode, len(runs_in(result))), (0, 2))
 
 
 class ManySeeds(unittest.TestCase):
@@ -84,6 +116,12 @@ class ManySeeds(unittest.TestCase):
         result = run("--leases", "--seeds=1..12")
         self.assertEqual(result.returncode, 0, result.stdout)
         self.assertEqual(result.stdout, run("--leases", "--seeds=1..12").stdout)
+
+    def test_a_run_depends_neither_on_addresses_nor_on_unused_memory(self):
+        # Each execution has other addresses and hash seeds. glibc fills new and freed memory with this byte.
+        batch = runs_in(run("--all-modes", "--seeds=1..30"))
+        with unittest.mock.patch.dict(os.environ, MALLOC_PERTURB_="85"):
+            self.assertEqual(batch, [runs_in(run("--all-modes", f"--seed={seed}"))[0] for seed in range(1, 31)])
 
     def test_engine_survives_full_disks_and_flipped_meta_pages(self):
         result = run("--engine", "--seeds=1..20")

@@ -30,8 +30,8 @@ class SimCluster {
         invariants,
         configurations,
         [this](std::string what) { violations.push_back(std::move(what)); },
-        [this](Machine& machine, std::string why) {
-          ended.push_back(machine.name() + ": " + why);
+        [this](Machine& machine) {
+          ended.push_back(machine.name() + ": " + machine.last_exit().message);
           if (on_ended) on_ended(machine);
         },
         [](Machine&) {},
@@ -49,7 +49,10 @@ class SimCluster {
                                     i < knobs.members ? Machine::Role::initial_member : Machine::Role::spare,
                                     config_of(knobs, i), Wiring::own_executors, 2'000));
   }
-  ~SimCluster() { end(); }
+  ~SimCluster() {
+    end();
+    scheduler.shut_down();
+  }
   // Ends all processes. Call it before destroying objects that the machines call and that were created after the
   // cluster, such as a nemesis.
   void end() {

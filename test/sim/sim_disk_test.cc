@@ -24,6 +24,27 @@ std::unique_ptr<env::File> durable_file(SimDisk& disk, std::string_view bytes) {
   return file;
 }
 
+TEST(SimDisk, RecordsItsCorruptionAndCanUndoIt) {
+  SimDisk disk(1);
+  const std::string written(2 * kPageBytes, 'a');
+  durable_file(disk, written);
+  disk.flip_bit("/f", 7, 1);
+  disk.overwrite("/f", kPageBytes - 1, "bc");
+  disk.make_unreadable("/f", 600);
+  EXPECT_EQ(disk.damage().size(), 4u);
+  EXPECT_EQ(disk.clone(0)->peek_undamaged("/f").first, written);
+  EXPECT_EQ(disk.peek_undamaged("/f").second.size(), 3 + kSectorBytes);
+  disk.undo_damage(1, {});
+  EXPECT_FALSE(disk.given_faults().damage);
+  EXPECT_EQ(disk.peek_undamaged("/f").second, std::set<uint64_t>{7});
+  disk.undo_damage(0, {.damage = true});
+  disk.crash();
+  EXPECT_EQ(content(disk, "/f"), written);
+  EXPECT_TRUE(disk.given_faults().damage);
+  disk.begin_process();
+  EXPECT_FALSE(disk.given_faults().damage);
+}
+
 TEST(SimDisk, BehavesAsAFileSystem) {
   SimDisk disk(1);
   EXPECT_TRUE(absl::IsNotFound(disk.open("/a/f", OpenMode::create).status()));
