@@ -12,8 +12,8 @@ jobs:
       matrix:
         # All parts of tools/run-tests.
         # test/packages/release_test.py compares the lists.
-        part: [optimized, optimized-unit, tsan, lint,
-               e2e, etcd-releases, chaos, hostile, honest, clients, console, packages, install, release, kubeadm, backup, helm, benchmarks,
+        part: [optimized, optimized-core, tsan, lint,
+               e2e, etcd-releases, chaos, hostile, honest, clients, failover, console, packages, install, release, kubeadm, backup, helm, benchmarks,
                endurance, mutants, seeds, asan, tsan-unit, coverage, demo-debian-12, test-debian-12, demo-debian-13, test-debian-13,
                build-debian-13, model, upgrade, hosts, systemd, docker, kubelet, guides, soak]
     runs-on: ubuntu-24.04

@@ -18,8 +18,12 @@ holdfast_python_test(client_cpp_adoption cpp_adoption_test.py NEEDS holdfast-cli
 add_library(older_program OBJECT EXCLUDE_FROM_ALL older_program.cc)
 target_link_libraries(older_program PRIVATE holdfast::client)
 
+holdfast_app(failover-client SOURCES failover_client.cc DEPENDS client_grpc)
+holdfast_python_test(client_failover failover_test.py NEEDS programs failover-client PARTS failover BUSY TIMEOUT 3000)
+
 # The tests above build these programs as users do. The targets only give clang-tidy their compiler flags.
 file(GLOB programs CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/examples/*.cc *.cc)
+list(FILTER programs EXCLUDE REGEX failover_client)
 foreach(program IN LISTS programs)
   cmake_path(GET program STEM name)
   add_library(client_program_${name} OBJECT EXCLUDE_FROM_ALL ${program})

@@ -2,8 +2,10 @@
 client certificates. AUT-06 AUT-07 AUT-09 GEN-11 GEN-16 GW-09 GW-11 TLS-14 TRP-29 TRP-31"""
 import base64
 import concurrent.futures
+import functools
 import json
 import pathlib
+import shutil
 import subprocess
 import time
 import unittest
@@ -147,6 +149,33 @@ class Tokens(unittest.TestCase):
         holdfast.start()
         response = post(holdfast.url, "/v3/auth/authenticate", {"name": "ann", "password": "ann-secret"})
         self.assertEqual(response, (500, "auth: token signing attempted with verify-only key"))
+
+    def test_a_restore_ends_json_web_tokens(self):
+        ca = Authority()
+        self.addCleanup(ca.folder.cleanup)
+        ca.sh("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", ca.file("private"))
+        server = self.start(harness.HOLDFAST, f"--auth-token=jwt,sign-method=ES256,priv-key={ca.file('private')}")
+        server.etcdctl = functools.partial(server.etcdctl, "--user", "root:root-secret")
+        server.etcdctl("snapshot", "save", ca.file("snapshot"))
+        server.etcdctl("user", "add", "bob:bob-secret")
+        tokens = {user: log_in(server.url, user) for user in ("ann", "root")}
+        server.stop()
+        data = pathlib.Path(server.folder, "data")
+        original = data.rename(data.with_name("original"))
+        subprocess.run([harness.UTL, "snapshot", "restore", ca.file("snapshot"), "--data-dir", data, "--name=m",
+                        f"--initial-cluster=m=http://127.0.0.1:{server.peer_port}",
+                        f"--initial-advertise-peer-urls=http://127.0.0.1:{server.peer_port}"], check=True)
+        server.start()
+        refusal = 401, "etcdserver: invalid auth token"
+        self.assertEqual(reads(server.url, tokens["ann"]), refusal)
+        self.assertEqual(post(server.url, "/v3/auth/user/list", {}, tokens["root"]), refusal)
+        later = log_in(server.url)
+        self.assertIs(reads(server.url, later), True)
+        server.stop()
+        shutil.rmtree(data)
+        original.rename(data)
+        server.start()
+        self.assertEqual(post(server.url, "/v3/kv/put", {"key": "YQ=="}, later), refusal, "after rolling the restore back")
 
     def test_common_name_of_a_certificate(self):
         ca = Authority()

@@ -8,9 +8,10 @@ import shutil
 import subprocess
 import time
 
+import auto_case
 import harness
 from backup_case import BackupCase
-from cluster_harness import harness_wait
+from cluster_harness import Member, harness_wait
 
 
 def now():
@@ -222,6 +223,57 @@ class Restore(BackupCase):
         (self.folder / "away").rename(self.store)
         member.resume()
         self.assertEqual(self.wait_for_backup(member)["firstRevision"], 1)
+
+    def test_the_last_old_member_stays_until_the_store_returns(self):
+        cluster = self.cluster(*[harness.HOLDFAST] * 3, flags=["--initial-cluster-state=auto"])
+        old, *new = cluster.members
+        auto_case.AutoCase.use_file(self, cluster, [old])
+        self.wait_for_backup(old.start().wait_ready())
+        self.store.rename(self.folder / "away")
+        revision = self.client(old).Put(key=b"k").header.revision
+        old.put("k", "later")
+        auto_case.AutoCase.use_file(self, cluster, cluster.members)  # on their own, the new ones would bootstrap
+        for member in new:
+            member.start()
+        harness_wait(lambda: len(auto_case.voters_of(old)) == 3, 90, old.log)
+        auto_case.AutoCase.use_file(self, cluster, new)
+        doctor = harness.CTL, "--endpoints", new[0].url, "doctor"
+        harness_wait(lambda: "only its WAL has" in self.run_tool(*doctor, status=None), 90, old.log)
+        harness_wait(lambda: f"Keep this member's data. {old.name} is" in self.run_tool(*doctor, status=None), 90, old.log)
+        old.stop()
+        old.start().wait_ready()
+        self.assertIn(old.name, auto_case.voters_of(new[0]))
+        (self.folder / "away").rename(self.store)
+        harness_wait(lambda: set(auto_case.voters_of(new[0])) == {member.name for member in new}, 90, old.log)
+        self.assertEqual(self.restored_hash(f"--to-revision={revision}")[1], revision)
+        self.assertEqual(len(self.histories()), 1)
+
+    def test_member_replace_keeps_a_stopped_member_that_the_backup_needs(self):
+        cluster = self.cluster(harness.HOLDFAST).start()
+        old, = cluster.members
+        self.wait_for_backup(old)
+        self.store.rename(self.folder / "away")
+        old.put("k", "during the outage")
+        old.put("k", "later")
+        for name in "a", "b":
+            new = Member(cluster, name, harness.HOLDFAST)
+            old.etcdctl_when_healthy("member", "add", name, f"--peer-urls={new.peer_url}")
+            cluster.members.append(new)
+            new.start(*old.flags, state="existing").wait_ready()
+        ctl = harness.CTL, "--endpoints", new.url
+        harness_wait(lambda: f"{old.name} is still needed" in self.run_tool(*ctl, "doctor", status=None), 90, old.log)
+        harness_wait(lambda: new.has_said("the backup has failed"), 90, new.log)  # it has queried its peers
+        old.stop()
+        output = self.run_tool(*ctl, "member", "replace", old.name, "c", f"--peer-urls={old.peer_url}", "--yes", status=1)
+        self.assertIn(f"Start {old.name}, or if its data is lost", output)
+
+    def test_verify_passes_if_a_compaction_follows_the_last_write(self):
+        member, = self.cluster().start().members
+        self.wait_for_backup(member)
+        client = self.client(member)
+        for request in client.Put, client.Put, client.DeleteRange:
+            client.Compact(revision=request(key=b"k").header.revision)
+            self.run_tool(harness.CTL, "--endpoints", member.url, "backup", "verify", *self.access)
 
     def test_a_full_store_leaves_no_empty_histories_and_is_pruned(self):
         mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=10m", "tmpfs", self.store], capture_output=True)

@@ -1,5 +1,6 @@
 """A restarted member catches up from the leader's log files, or by a snapshot. Neither it nor the sender may hold more
 than a few pieces of that in memory. (For 2 GB: tools/benchmarks/bench --only catch-up-large.) RAFT-17 RAFT-18 RAFT-21"""
+import concurrent.futures
 import contextlib
 import json
 import re
@@ -142,3 +143,15 @@ class CatchUp(unittest.TestCase):
         for member in others:
             self.assertLess(peak.bytes[member.name] - before[member.name], BESIDES_BYTES_MAX)
         cluster.assert_equal_hashes(self)
+
+
+def test_a_resumed_follower_forwards_the_puts_that_waited():
+    with contextlib.closing(Cluster(*[harness.HOLDFAST] * 3)) as cluster, concurrent.futures.ThreadPoolExecutor(8) as pool:
+        follower = cluster.start().followers()[0]
+        with contextlib.closing(rpc.Client(f"{follower.host}:{follower.client_port}")) as client:
+            client.Put(key=b"connected")
+            follower.pause()
+            puts = [pool.submit(client.call, "Put", rpc.pb.PutRequest(key=b"k"), timeout=60) for _ in range(8)]
+            time.sleep(6)  # the leader closes a stream after 5 s of silence
+            follower.resume()
+            assert len({put.result().header.revision for put in puts}) == 8

@@ -141,7 +141,7 @@ class Runbooks(unittest.TestCase):
     def test_troubleshooting_quotes_real_messages(self):
         source = self.code + "".join(path.read_text() for path in ROOT.glob("contrib/helm/holdfast/templates/*.*"))
         composed = {"bind: address already in use": '"bind"', "remote error: tls: certificate required": '"remote error: tls: {}"',
-                    "error validating peerURLs …: member count is unequal": 'on_mismatch("member count is unequal")'}
+                    "error validating peerURLs …: member count is unequal": 'co_return "member count is unequal"'}
         messages = re.findall(r"(?m)^### `(.*)`", (DOCS / "troubleshooting.md").read_text())
         self.assertTrue(messages)
         self.assertEqual([each for each in messages if not re.search(re.escape(composed.get(each, each)).replace("…", r"\S+"), source)], [])

@@ -84,9 +84,11 @@ class DoctorTest(unittest.TestCase):
         cluster = self.cluster()
         harness_wait(lambda: self.run_program(cluster, "member", "add", "m4", "--learner", "--peer-urls=http://127.0.0.1:1").returncode == 0,
                      60, cluster.members[0].log)
-        result = self.run_program(cluster, "member", "replace", "m3", "new", "--peer-urls=http://127.0.0.1:2", "--yes")
-        self.assertIn("is a learner already", result.stdout)
+        old = cluster.members[2]
+        old.kill()
+        result = self.run_program(cluster, "member", "replace", "m3", "new", f"--peer-urls={old.peer_url}", "--yes")
         self.assertIn("Promote or remove another learner", result.stderr)
+        self.assertIn(", m3,", cluster.members[0].etcdctl("member", "list").stdout)
 
     def test_replace(self):
         cluster = self.cluster()

@@ -57,6 +57,8 @@ class Templates(unittest.TestCase):
         text = self.render("backup.url=s3://b/p", "backup.keySecret=k", "backup.credentialsSecret=c", "backup.restore=latest").stdout
         for expected in 'URL, value: "s3://b/p"', 'secretName: "k"', 'secretRef: {name: "c"}', 'BACKUP, value: "latest"':
             self.assertIn(expected, text)
+        azure = self.render("backup.url=azure://a/c", "backup.keySecret=k", "backup.caSecret=ca").stdout
+        self.assertIn('URL, value: "azure://a/c?ca-file=/etc/holdfast/backup-ca/ca.crt"', azure)
         self.assertIn("backup.unencrypted", self.render("backup.url=s3://b/p").stderr)
         drill = self.render("backup.restoreSource=s3://b/p", "backup.restoreKeySecret=k", "backup.restore=2026-12-25T10:00:00Z").stdout
         self.assertIn('BACKUP, value: "2026-12-25T10:00:00Z"', drill)

@@ -11,6 +11,7 @@ import rpc
 from auto_case import AutoCase, readiness, voters_of, wipe
 from corruption_test import WRITTEN, alter
 from monitor_case import TIMEOUT, ctl, post, put
+from proxy_harness import Proxy
 from restore_test import digests
 
 
@@ -109,13 +110,18 @@ class Identity(AutoCase):
         second.pause(), third.pause()
         first.bootstrap = None
         first.start("--initial-cluster-state=new").wait_ready()
-        with contextlib.closing(rpc.Client(first.url.removeprefix("http://"))) as client:
+        proxy = Proxy(first.url)
+        self.addCleanup(proxy.stop)
+        with (contextlib.closing(rpc.Client(first.url.removeprefix("http://"))) as client,
+              contextlib.closing(rpc.Client(proxy.address)) as proxied):
             request = rpc.pb.WatchRequest(create_request={"key": b"key"}).SerializeToString()
-            watch = client.channel.stream_stream("/etcdserverpb.Watch/Watch")
-            responses = watch(iter([request]), timeout=60)
-            next(responses)
+            watch, proxied_watch = (each.channel.stream_stream("/etcdserverpb.Watch/Watch") for each in (client, proxied))
+            streams = [each(iter([request]), timeout=60, wait_for_ready=True) for each in (watch, proxied_watch)]
+            for responses in streams:
+                next(responses)
             second.resume(), third.resume()
-            self.assertRaisesRegex(rpc.grpc.RpcError, "read the keys again", next, responses)
+            for responses in streams:
+                self.assertRaisesRegex(rpc.grpc.RpcError, "read the keys again", next, responses)
             self.assertRaisesRegex(rpc.grpc.RpcError, "try another member", next, watch(iter([request]), timeout=60))
 
     def test_both_sides_report_a_rolled_back_follower(self):

@@ -8,7 +8,7 @@ import pytest
 
 import harness
 import rpc
-from cluster_harness import Cluster
+from cluster_harness import Cluster, Member
 
 pytestmark = pytest.mark.skipif(not (rpc.available and harness.ETCD_37), reason=harness.NO_ETCD)
 CASES = {}
@@ -139,3 +139,21 @@ def test_no_compaction_makes_an_etcd_member_lose_a_key():
             assert outcome(client.Compact, revision=revision) == "FAILED_PRECONDITION"
             client.Compact(revision=client.Put(key=b"other").header.revision, physical=True)
         assert etcd.get("k") == "new"
+
+
+@pytest.mark.parametrize("flags", [[], ["--compaction-batch-limit=1", "--compaction-sleep-interval=1h"]], ids=["finished", "pending"])
+def test_an_etcd_member_that_joins_later_replays_no_compaction(flags):
+    with contextlib.closing(Cluster(harness.HOLDFAST, flags=flags)) as cluster:
+        ours, = cluster.start().members
+        with contextlib.closing(rpc.Client(f"{ours.host}:{ours.client_port}")) as client:
+            for key in b"0", b"k":
+                client.Put(key=key)
+            revision = client.Txn(success=[clear(b"a"), {"request_put": {"key": b"k", "value": b"new"}}]).header.revision
+            client.Compact(revision=revision)
+            etcd = Member(cluster, "late", harness.ETCD_37)
+            client.MemberAdd(peerURLs=[etcd.peer_url])
+            cluster.members.append(etcd)
+            etcd.start(state="existing").wait_until_said("ready to serve client requests")
+        assert etcd.has_said("restored mvcc store")
+        assert etcd.get("k", "--consistency=s") == "new"
+        assert etcd.hash_kv() == ours.hash_kv()

@@ -141,7 +141,9 @@ class MemoryLimit(unittest.TestCase):
             with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
                 for n in range(LIMIT // 10_000):
                     client.Txn(success=[{"request_put": {"key": (b"%08d" % key).ljust(key_bytes), "lease": lease}} for key in range(1001, 1101)])
-            self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory", client.LeaseGrant, TTL=60)
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
+                for _ in range(200):  # the refused transaction needed more room than a lease
+                    client.LeaseGrant(TTL=60)
             member.kill()
             member.start().wait_ready()
             self.check(f"{first} keys of {key_bytes} bytes, lease {lease}")

@@ -57,11 +57,12 @@ class MonitorCase(unittest.TestCase):
     def single(self, *flags):
         return self.new_cluster(1, *flags).start().members[0]
 
-    def watch(self, member, key, source="127.0.0.1"):
+    def watch(self, member, key, source="127.0.0.1", token=""):
         """Creates a watcher that never reads its events. Returns its connection."""
         connection = connect(member, source)
         self.addCleanup(connection.close)
-        connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": encoded(key)}}))
+        connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": encoded(key)}}),
+                           {"Authorization": token} if token else {})
         self.assertIn(b'"created":true', connection.getresponse().readline())
         return connection
 

@@ -1,7 +1,9 @@
 """Tests network partitions of three members, each with its own network namespace (network.py). Skipped without the
 right to create these. RAFT-12..15 RAFT-22 RAL-04 RAL-05 TRP-44"""
 import json
+import pathlib
 import subprocess
+import tempfile
 import threading
 import time
 import unittest
@@ -9,6 +11,7 @@ import unittest
 import harness
 import network
 from cluster_harness import Cluster, harness_wait
+from proxy_harness import Proxy
 
 
 def setUpModule():
@@ -59,6 +62,38 @@ class Partition(unittest.TestCase):
         subprocess.run([harness.CTL, f"--endpoints={cut_off.url},{other.url}", "undo", "--exact-key=undone",
                         f"--to-revision={revision}", "--yes"], check=True)
         self.assertEqual(other.get("undone"), "good")
+        self.settled()
+
+    def test_the_proxy_moves_watches_away_from_useless_members(self):
+        proxy = Proxy(",".join(member.url for member in self.cluster.members)).wait_for("started gRPC proxy")
+        self.addCleanup(proxy.output.close)
+        self.addCleanup(proxy.stop)
+        output = self.enterContext(tempfile.NamedTemporaryFile("r"))
+        watch = subprocess.Popen(["etcdctl", f"--endpoints={proxy.address}", "watch", "--rev=1", "moved"],
+                                 stdout=self.enterContext(open(output.name, "w")))  # it requires a leader
+        self.addCleanup(watch.wait)
+        self.addCleanup(watch.kill)
+
+        def expect_event(members, value):
+            self.cluster.leader(members).etcdctl_when_healthy("put", "moved", value)
+            harness_wait(lambda: value in pathlib.Path(output.name).read_text(), 60, proxy.log)
+
+        def split():
+            """Returns the member with the watch, and the others."""
+            watching, *others = sorted(self.cluster.members, key=lambda m: -m.metric("etcd_debugging_mvcc_watcher_total"))
+            return watching, others
+
+        expect_event(self.cluster.members, "first")
+        paused, others = split()
+        paused.pause()
+        try:
+            expect_event(others, "while paused")
+        finally:
+            paused.resume()
+        self.settled()
+        cut_off, others = split()
+        self.router.cut(cut_off, others)
+        expect_event(others, "while cut off")
         self.settled()
 
     def test_follower_that_does_not_hear_the_leader(self):

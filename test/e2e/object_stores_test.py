@@ -89,7 +89,7 @@ class AnyStore:
     def test_check(self):
         self.assertIn("can write, list, read and delete", self.check())
         self.assertEqual(self.stored(), set())
-        self.assertEqual(self.requests("^DELETE"), [])  # the batch was enough
+        self.assertEqual(self.requests("^DELETE .*/check/"), [])  # the batch was enough
         self.assertRegex(self.backup("list", self.access[0].replace("bucket", "absent"), status=1), "NoSuchBucket|ContainerNotFound")
 
     def test_large_snapshot_and_log(self):
@@ -219,6 +219,21 @@ class Minio(AnyStore, WithVersions, WithEncryption, BackupCase):
                                            else request.command == "DELETE" and (403, error))
         self.assertRegex(self.check(status=1), "can't delete.*AccessDenied")
 
+    def test_a_response_may_take_long_while_it_makes_progress(self):
+        def trickle(request):
+            if self.requests("list-type") == [f"GET {request.path}"]:
+                request.wfile.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+                for _ in range(12):
+                    request.wfile.write(b" ")
+                    time.sleep(1)
+                request.wfile.write(request.forward()[1])
+                raise ConnectionError  # closes the connection
+
+        self.proxy.hook = trickle
+        self.check()
+        first = self.proxy.requests.index(self.requests("list-type")[0])
+        self.assertNotIn("list-type", self.proxy.requests[first + 1])
+
     def test_three_members_send_at_most_three_requests_per_interval(self):
         leader = self.cluster(*[harness.HOLDFAST] * 3).start().leader()
         client, intervals = self.client(leader), 70
@@ -251,7 +266,7 @@ class Minio(AnyStore, WithVersions, WithEncryption, BackupCase):
 
     def test_prefetch_of_a_day_at_30_ms(self):
         harness.require(READER, "needs HOLDFAST_PREFETCH_READER")
-        self.proxy.hook = lambda request: time.sleep(0.03) or (200, request.path.rpartition("/")[2].encode().ljust(2000))
+        self.proxy.hook = lambda request: time.sleep(0.03) or (206, request.path.rpartition("/")[2].encode().ljust(2000))
         began = time.monotonic()
         self.run_tool(READER, self.url, 8640)
         print(f"8,640 objects in {time.monotonic() - began:.1f} s")

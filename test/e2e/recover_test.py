@@ -62,7 +62,8 @@ class Recover(unittest.TestCase):
         self.assertEqual([best.get("first"), best.get("second")], ["1", "2"])
         self.assertIn("first", best.etcdctl("lease", "timetolive", lease, "--keys").stdout)
         header = best.status()["header"]
-        self.assertEqual(header["revision"], 1_000_000_003)
+        self.assertIn(f"revision {header['revision']}", result.stdout.replace(",", ""))
+        self.assertGreater(header["revision"], 1_000_000_003)
         self.assertNotEqual(header["cluster_id"], old_cluster)
         self.assertIn("compacted", best.etcdctl("get", "first", "--rev=3", check=False).stderr)
         best.put("third", "3")

@@ -97,12 +97,30 @@ class Restore(unittest.TestCase):
         path, facts = self.snapshot(ETCD)
         self.check_cluster(self.restored_cluster(path, UTL, flags=["--bump-revision=0"]), facts)
 
+    def test_a_second_restore_repeats_no_revision(self):
+        path, _ = self.snapshot(harness.HOLDFAST)
+        seen = 0
+        for _ in range(2):
+            cluster = self.restored_cluster(path, UTL).start()
+            first, = {member.status()["header"]["revision"] for member in cluster.members}
+            self.assertGreater(first, seen)
+            self.assertIn("compacted", cluster.members[1].etcdctl_error("get", "last", f"--rev={first - 1}"))
+            for i in range(3):
+                seen = cluster.members[i].json("put", "newer", str(i))["header"]["revision"]
+            cluster.members[0].kill()
+            cluster.members[0].start().wait_ready()
+            self.assertEqual([member.get("newer") for member in cluster.members], ["2"] * 3)
+            self.assertEqual({member.status()["header"]["revision"] for member in cluster.members}, {seen})
+            cluster.assert_equal_hashes(self)
+            for member in cluster.members:
+                member.kill()
+
     def test_three_members_from_a_holdfast_snapshot(self):
         path, facts = self.snapshot(harness.HOLDFAST)
         cluster = self.restored_cluster(path, UTL).start()
         for member in cluster.members:
             self.assertEqual(member.json("get", "", "--prefix")["kvs"], facts["everything"])
-            self.assertEqual(member.status()["header"]["revision"], facts["revision"] + 10**9)
+            self.assertGreater(member.status()["header"]["revision"], facts["revision"] + 10**9)
             self.assertIn("compacted", member.etcdctl_error("get", "last", f"--rev={facts['revision'] + 20}"))
         cluster.assert_equal_hashes(self)
         # Kills and restarts a member: its log contains everything that it needs. (UTL-02)

@@ -17,6 +17,7 @@ PUTS_BEFORE_OUTAGE = 20
 
 # Errors while there is no leader. On a busy machine a leader may lose its role, and the test repeats the request.
 LOST_LEADER = ("UNAVAILABLE: etcdserver: request timed out", "UNAVAILABLE: etcdserver: no leader",
+               "UNAVAILABLE: there is no connection available",
                "UNAVAILABLE: etcdserver: leader changed")
 
 

@@ -1,4 +1,7 @@
 """Runs `holdfast gateway` in front of a cluster. PRX-01"""
+import contextlib
+import pathlib
+import socket
 import subprocess
 import unittest
 
@@ -7,12 +10,12 @@ from cluster_harness import Cluster, harness_wait
 
 
 class TcpGatewayTest(unittest.TestCase):
-    def start(self, *flags):
+    def start(self, *flags, binary=harness.HOLDFAST):
         port, = harness.free_ports(1)
-        process = subprocess.Popen([harness.HOLDFAST, "gateway", "start", f"--listen-addr=127.0.0.1:{port}", *flags],
-                                   stderr=subprocess.DEVNULL)
-        self.addCleanup(process.wait)
-        self.addCleanup(process.kill)
+        self.process = subprocess.Popen([binary, "gateway", "start", f"--listen-addr=127.0.0.1:{port}", *flags],
+                                        stderr=subprocess.DEVNULL)
+        self.addCleanup(self.process.wait)
+        self.addCleanup(self.process.kill)
         harness_wait(lambda: harness.listens(port), 10, lambda: "the gateway doesn't listen")
         return f"127.0.0.1:{port}"
 
@@ -43,6 +46,26 @@ class TcpGatewayTest(unittest.TestCase):
         self.assertNotEqual(subprocess.run([*command, "--command-timeout=200ms"], capture_output=True).returncode, 0)
         cluster.start()
         subprocess.run([*command, "--command-timeout=30s"], capture_output=True, check=True)
+
+    def test_connections_need_less_memory_than_with_etcd(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        member = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        member.settimeout(60)
+
+        def growth(binary):
+            """Returns the resident pages for 200 connections whose clients have stopped reading."""
+            address = self.start(f"--endpoints=127.0.0.1:{member.getsockname()[1]}", binary=binary)
+            member.accept()[0].close()  # start() has connected once
+            statm = pathlib.Path(f"/proc/{self.process.pid}/statm")
+            before = int(statm.read_text().split()[1])
+            with contextlib.ExitStack() as sockets:
+                for _ in range(200):
+                    client = sockets.enter_context(socket.create_connection(address.split(":"), timeout=60))
+                    sockets.enter_context(member.accept()[0]).send(bytes(200_000), socket.MSG_DONTWAIT)
+                    client.recv(1)
+                return int(statm.read_text().split()[1]) - before
+
+        self.assertLess(growth(harness.HOLDFAST), growth(harness.ETCD_37))
 
     def test_rejects_invalid_configuration(self):
         self.assertIn("should not resolve to the gateway listen addr",

@@ -131,9 +131,9 @@ class Top(MonitorCase):
 
     def test_flag_decides_about_metrics(self):
         never, always = self.single("--traffic-metrics=never"), self.single("--traffic-metrics=always")
-        for member in never, always:
-            self.watch(member, "/a/key")
         enable_auth(always)
+        self.watch(never, "/a/key")
+        self.watch(always, "/a/key", token=post(always, "auth/authenticate", name="root", password="pw")["token"])
         self.expect_metrics(always.url, 'holdfast_prefix_watchers{prefix="/a/"} 1')
         self.eventually(lambda: self.rows(never), lambda rows: "/a/" in rows)
         self.assertNotIn("holdfast_prefix", metrics(never.url))

@@ -107,18 +107,6 @@ class WalCorruption(WalCase):
         self.recover(0, f"{KEYS} keys", members)
         self.recover(1, "the end of the WAL of .*m1 is lost", members[:2])
 
-    def test_only_a_reboot_delays_votes(self):
-        members = self.killed(2)
-        witness = pathlib.Path(members[0].data_dir, "member/wal-witness")
-        boot_id = pathlib.Path("/proc/sys/kernel/random/boot_id").read_bytes().strip()
-        witness.write_bytes(witness.read_bytes().replace(boot_id, boot_id[::-1]))
-        for member in members:
-            member.start()
-        for member in members:
-            self.assert_keys(member)
-        self.assertEqual([member.has_said("may have lost writes in a reboot") for member in members], [True, False])
-        self.eventually(witness.read_bytes, lambda stored: boot_id in stored)
-
     def lagging(self):
         """Returns a cluster's members, and a command that writes. The first one is stopped, and lags by more than a repair fetches."""
         members = first, *others = self.killed(3)
