@@ -44,6 +44,7 @@ nav:
       - architecture.md
       - revisions.md
       - guarantees.md
+      - failover.md
       - auto.md
       - glossary.md
   - Deploy:
