@@ -48,7 +48,9 @@ class Chaos(unittest.TestCase):
 
     def run_scenario(self, name, **environment):
         """Returns the scenario's report."""
-        environment = {"TSAN_OPTIONS": f'suppressions="{HERE.parent}/tsan-suppressions.txt"', **os.environ, **environment}
+        # Only a scrub finds damage in a record that nobody reads.
+        environment = {"TSAN_OPTIONS": f'suppressions="{HERE.parent}/tsan-suppressions.txt"', "ETCD_SCRUB_INTERVAL": "20s",
+                       **os.environ, **environment}
         status = sandbox.run([sys.executable, "-B", HERE / "scenarios.py", name, self.folder, str(SEED), str(SECONDS)],
                              self.log, SECONDS + EXTRA_SECONDS_MAX, environment)
         print(self.log.read_text())

@@ -240,12 +240,14 @@ class DataDir(unittest.TestCase):
     # WAL-10
     def test_torn_tail_of_the_log(self):
         server, log = self.filled()
+        server.start().etcdctl("put", "torn", "v" * 20_000)  # more than its parity restores
+        server.kill()
         with open(log, "r+b") as f:
-            f.truncate(f.read().index(b"k19") + 40)
+            f.truncate(f.read().rindex(b"torn") + 40)
         os.remove(self.data(server, "member/wal-witness"))  # it would prove that the write was complete
         server.start()
         pairs = server.pairs()
-        self.assertEqual(len(pairs), 19)
+        self.assertEqual(len(pairs), 20)
         self.assertTrue(glob.glob(log + ".broken"))
         server.etcdctl("put", "after", "v")
         server.kill()

@@ -31,7 +31,8 @@ def segments(member):
 
 
 def zero_entry(member, number):
-    zero_around(segments(member)[0], b"<mark %d>" % number, SECTOR_BYTES)
+    mark = b"<mark %d>" % number
+    zero_around(next(path for path in segments(member) if mark in path.read_bytes()), mark, SECTOR_BYTES)
 
 
 def lose_end(member, number):
@@ -184,12 +185,12 @@ class WalCorruption(WalCase):
             member.stop()
             if is_rewritten:
                 zero_entry(member, 5)
-                old, = segments(member)
-                contents = old.read_bytes()
+                old = {path: path.read_bytes() for path in segments(member)}
                 member.start().wait_ready().stop()
-                old.write_bytes(contents)  # as after a crash during the repair
+                for path, contents in old.items():
+                    path.write_bytes(contents)  # as after a crash during the repair
             self.expect(0, "is now in etcd's format", harness.UTL, "migrate", "--data-dir", member.data_dir)
-            self.assertEqual(len(segments(member)), 1)
+            self.assertEqual(len(segments(member)), 1 if is_rewritten else 2, "parity begins in a new segment")
             self.assertFalse(os.path.exists(member.data_dir + "/member/wal-witness"))
             member.binary = etcd
             if can_serve:

@@ -113,7 +113,10 @@ TEST(BootFormat, IsRaisedBeforeTheWalIsRepaired) {
   cluster.start();
   Machine::Backup data = with_corrupt_database(cluster[0]);
   data.files.erase("/data/member/snap/db.diverged");
-  data.files.at("/data/member/wal/0000000000000000-0000000000000000.wal").at(wal::kSlotsEnd + 200) ^= 1;
+  std::string& segment = data.files.at("/data/member/wal/0000000000000000-0000000000000000.wal");
+  std::ranges::fill(std::span(segment).first(wal::kSlotsEnd).subspan(wal::kBlockBytes),
+                    '\0');  // format 1 had no parity
+  segment.at(wal::kSlotsEnd + 200) ^= 1;
   expect_format_before_wal(cluster, data);
 }
 
@@ -266,6 +269,7 @@ TEST_P(BootAfterRollbackOfTheOthers, KeepsItsCommittedEntries) {
   SimCluster cluster(knobs);
   cluster.start();
   put_key(cluster, "common");
+  put_key(cluster, std::string(wal::kBlockBytes, 'p'));  // so that parity doesn't cover the first key
   Machine& survivor = cluster[(cluster.leader()->address().value + (leads ? 0 : 1)) % 3];
   std::vector<size_t> others = {0, 1, 2};
   std::erase_if(others, [&](size_t i) { return &cluster[i] == &survivor; });
@@ -295,7 +299,8 @@ TEST_P(BootAfterRollbackOfTheOthers, KeepsItsCommittedEntries) {
   if (harm == WalHarm::lost_end) survivor.disk().overwrite(path, last_record, std::string(used - last_record, '\0'));
   survivor.start();
   cluster.run(std::chrono::seconds(30));
-  if (harm == WalHarm::lost_end) {  // no log that it could start with has the entry
+  // It takes nothing from another history, so it waits if it needs an entry.
+  if (harm == WalHarm::lost_end || (harm == WalHarm::torn_tail_and_corrupt_record && !is_applied)) {
     EXPECT_EQ(survivor.boot_state(), BootState::repairing);
     EXPECT_NE(survivor.boot_progress().find("other members lack entry"), std::string::npos) << survivor.boot_progress();
     return;

@@ -101,7 +101,9 @@ TEST(Workload, ProbesSayWhetherAMachineServes) {
 }
 
 TEST(Workload, RecordsEachOperationOnceAndBecomesIdle) {
-  SimCluster cluster(quiet_knobs(3, 3));
+  Knobs knobs = quiet_knobs(3, 3);
+  knobs.clients.clients = 5;  // a quarter of them only read
+  SimCluster cluster(knobs);
   cluster.start();
   Workload workload(cluster.scheduler, cluster.machines, cluster.knobs.clients);
   workload.start();

@@ -38,12 +38,13 @@ class ExhaustiveCorruption : public testing::TestWithParam<Experiment> {
     return knobs;
   }
 
-  // For the WAL, the members crash before their databases have the writes.
+  // For the WAL, the members crash before their databases have the writes. Two more writes keep the four out of the
+  // last batch, which its parity would restore.
   void SetUp() override {
     SimCluster cluster(knobs());
     cluster.start();
     Machine& leader = *cluster.leader();
-    for (size_t write = 0; write < kWrites; ++write) {
+    for (size_t write = 0; write < kWrites + 2; ++write) {
       std::string put;
       wire::Writer(put).put_bytes(1, key_of(write));
       wire::Writer(put).put_bytes(2, value_of(write));

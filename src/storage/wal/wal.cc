@@ -487,7 +487,8 @@ absl::Status Wal::poison(absl::Status status) {
 }
 
 absl::Status Wal::begin_writing() {
-  if (std::exchange(has_written_, true) || !options_.before_first_write) return absl::OkStatus();
+  if (has_written_ || !options_.before_first_write) return absl::OkStatus();
+  has_written_ = true;
   const absl::Status status = options_.before_first_write();
   return status.ok() ? status : poison(status);
 }

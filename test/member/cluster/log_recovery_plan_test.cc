@@ -32,6 +32,7 @@ TEST(LogRecoveryPlan, WithAKnownEnd) {
   EXPECT_EQ(plan_for(log_of(1, 4, 25), {log_of(2, 4, 27), log_of(3, 4, 46)}), "25 27 46 term 0");
   EXPECT_EQ(plan_for(log_of(1, 4, 25), {log_of(2, 4, 35)}), "25 term 0") << "the leader of term 4 may rely on 25";
   EXPECT_EQ(plan_for(log_of(1, 4, 25), {log_of(2, 4, 35, intact, 34)}), "25 34 term 0");
+  EXPECT_EQ(plan_for(log_of(1, 2, 25, torn), {log_of(2, 2, 26, torn)}), "25 26 term 0") << "a tear was never promised";
 }
 
 TEST(LogRecoveryPlan, WithALostEnd) {
@@ -40,7 +41,6 @@ TEST(LogRecoveryPlan, WithALostEnd) {
   EXPECT_EQ(plan_for(log_of(1, 2, 25, truncated), {log_of(2, 2, 24, truncated), log_of(3, 2, 23)}), "25 term 1002")
       << "it may have voted for member 2 in a term that both have forgotten";
   EXPECT_EQ(plan_for(log_of(1, 2, 25, truncated), {log_of(2, 2, 25, corrupt), log_of(3, 2, 25)}), "waits");
-  EXPECT_EQ(plan_for(log_of(1, 2, 25, torn), {log_of(2, 2, 26, torn), log_of(3, 2, 25, torn)}), "26 term 2");
 
   LogSummary newer = log_of(2, 2, 25), alone = log_of(1, 2, 25, truncated);
   newer.applied = Index(5);

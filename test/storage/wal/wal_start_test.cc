@@ -95,7 +95,8 @@ TEST(WalStart, SinglePassMatchesTwoPasses) {
         expect_same(once, twice);
         EXPECT_EQ(files_of(log.disk()), files_of(*other));
       }
-      EXPECT_LE(once.segments_opened, segments + 4) << "each once, and the tail to settle it, for its slots and to examine a tear";
+      EXPECT_LE(once.segments_opened, segments + 4)
+          << "each once, and the tail to settle it, for its slots and to examine a tear";
       if (::testing::Test::HasFailure()) return;
       // Whatever is guessed; if it is right, one reading tells.
       const Outcome guessed = start(*third, log.options(), true, log.some_guess());
@@ -106,7 +107,7 @@ TEST(WalStart, SinglePassMatchesTwoPasses) {
       EXPECT_EQ(right.opened->contents.entries, once.opened->contents.entries);
       EXPECT_EQ(right.segments_opened, segments + 2);
       at_snapshots += once.opened->from.index > Index(0);
-      torn += once.segments_opened + 1 < twice.segments_opened - segments;
+      torn += once.segments_opened > segments + 2;
       log.go_on(once.opened->from, once.opened->contents);
     }
   }
