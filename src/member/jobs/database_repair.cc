@@ -267,14 +267,11 @@ env::Async<> DatabaseRepair::rebuild() {
   stuck_since_.reset();
 }
 
-// With two voters that is always so. Then the restart only waits for the other one.
-bool DatabaseRepair::quorum_needs_this_member() const {
-  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
-  const MemberId self = parts_.member.member_id();
-  const auto connected = std::ranges::count_if(
-      voters, [&](MemberId id) { return id != self && parts_.peers.active_since(id) != env::Instant{}; });
-  return std::ranges::count(voters, self) != 0 && 2 * connected <= std::ssize(voters) &&
-         connected + 1 < std::ssize(voters);
+// Counts this member too, if it votes.
+size_t DatabaseRepair::connected_voters() const {
+  return static_cast<size_t>(std::ranges::count_if(parts_.member.cluster()->voters(), [&](MemberId id) {
+    return id == parts_.member.member_id() || parts_.peers.active_since(id) != env::Instant{};
+  }));
 }
 
 // While it fetches a whole database, this member can't vote. So the source member must have its database ready.
@@ -282,13 +279,17 @@ env::Async<> DatabaseRepair::restart_if_a_member_can_help() {
   const consensus::MemberView& self = parts_.member;
   const bool is_blocked = self.backend()->waits_for_rebuild();
   const env::Instant now = parts_.executor.now();
-  // Startup can still fall back to the previous commit, or says what to do.
-  if (is_blocked && (others().empty() || now - stuck_since_.value_or(now) >= kBlockedMax))
+  const std::vector<MemberId> voters = self.cluster()->voters();
+  const size_t connected = connected_voters(), quorum = voters.size() / 2 + 1;
+  // Without a quorum, waiting preserves nothing. Startup can fall back to the previous commit, exchange records with
+  // other corrupt members, or say what to do.
+  if (is_blocked && (others().empty() || connected < quorum || now - stuck_since_.value_or(now) >= kBlockedMax))
     self.backend()->stop_for_repair(self.backend()->corruption().structure());
   // Under load, the others are always a little behind the leader.
   const Index needed = std::exchange(applied_before_, self.applied());
   if (needed == Index(0)) co_return;
-  if (quorum_needs_this_member()) {
+  // With two voters, the quorum always needs it. Then the restart only waits for the other one.
+  if (std::ranges::contains(voters, self.member_id()) && connected <= quorum && connected < voters.size()) {
     // A member that has stopped applying entries still counts removed voters, and doesn't know the new ones.
     if (!is_blocked || now < next_survey_) co_return;
     next_survey_ = now + std::chrono::seconds(1);

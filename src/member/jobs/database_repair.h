@@ -54,7 +54,7 @@ class DatabaseRepair : public PeriodicJob {
   env::Async<> fetch_records();
   void store_copies(std::vector<backend::StoredRecord> records, Task done);
   env::Async<> rebuild();
-  bool quorum_needs_this_member() const;
+  size_t connected_voters() const;
   env::Async<> restart_if_a_member_can_help();
 
   const Parts parts_;

@@ -29,8 +29,9 @@ void DivergenceCheck::run() {
   const auto cluster = self.cluster();
   const auto known = parts_.peers.peers();
   std::vector<membership::MemberRecord> peers = cluster->members_except(self.member_id());
-  std::erase_if(peers,
-                [&](const auto& peer) { return !known.contains(peer.id) || !known.at(peer.id).compares_hashes; });
+  std::erase_if(peers, [&](const auto& peer) {
+    return peer.is_learner || !known.contains(peer.id) || !known.at(peer.id).compares_hashes;
+  });
   if (!peers.empty()) spawn(compare(std::move(peers)));
 }
 
@@ -39,8 +40,8 @@ env::Async<> DivergenceCheck::compare(std::vector<membership::MemberRecord> peer
   env::Executor& executor = cluster.executor;
   next_comparison_ = executor.now() + kComparisonPauseMin;
   // A member with another history may have the only copy of some writes. It is fenced, so it can't read.
-  if (!(co_await wait_read(cluster.reader, {.reply_on = &executor, .deadline = executor.now() + parts_.timeout})).ok())
-    co_return;
+  const consensus::CallContext context{.reply_on = &executor, .deadline = executor.now() + parts_.timeout};
+  if (const absl::Status read = co_await wait_read(cluster.reader, context); !read.ok()) co_return;
   const env::Instant began = executor.now();
   absl::StatusOr<mvcc::HashResult> own = co_await hash_own_keys(cluster, Revision(0));
   const env::Duration took = executor.now() - began;
@@ -54,19 +55,24 @@ env::Async<> DivergenceCheck::compare(std::vector<membership::MemberRecord> peer
   if (std::ranges::all_of(others,
                           [](const PeerHash& other) { return is(other.hash.status(), EtcdError::future_rev); })) {
     Revision reached = own->hash_revision;
-    for (const PeerHash& other : co_await query_hashes(cluster, peers, Revision(0), timeout))
+    others = co_await query_hashes(cluster, peers, Revision(0), timeout);
+    for (const PeerHash& other : others)
       if (other.hash.ok()) reached = std::min(reached, other.hash->hash_revision);
     own = co_await hash_own_keys(cluster, reached);
     if (!own.ok()) co_return;
     others = co_await query_hashes(cluster, peers, reached, timeout);
   }
   const size_t asked = others.size();
-  others.resize(std::max(asked + 1, members) - 1, {MemberId(), absl::UnavailableError("not asked")});
+  // Learners have no say, because a diverged leader may have given them its database.
+  std::vector<MemberId> voters = cluster.member.cluster()->voters();
+  std::erase(voters, cluster.member.member_id());
+  others.resize(std::max(asked, voters.size()), {MemberId(), absl::UnavailableError("not asked")});
   const MemberId self = cluster.member.member_id();
   const CompactionVerdict verdict = judge(self, {own->hash, own->compact_revision, own->hash_revision}, others);
   if (verdict.kind != CompactionVerdict::Kind::different) {
     if (verdict.compared == asked) confirmed_ = own->hash_revision;
-    co_return coverage_probe<"jobs.hashes_compared">();
+    coverage_probe<"jobs.hashes_compared">();
+    co_return;
   }
   const std::string what =
       fmt::format("the keys differ from those of other members at revision {}", own->hash_revision.value);
