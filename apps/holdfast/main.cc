@@ -31,6 +31,7 @@
 #include "fmt/format.h"
 #include "os/crash_report.h"
 #include "os/default_host.h"
+#include "os/hang_watch.h"
 #include "os/posix_file_system.h"
 #include "os/storage_check.h"
 #include "os/zap_logger.h"
@@ -141,6 +142,18 @@ int leave(const config::Outcome& outcome, bool is_file_unreadable) {
   return report_failure(is_file_unreadable && !blocked ? error : make_permanent(error), outcome.exit_code);
 }
 
+// Longer than any of its timeouts for peers.
+constexpr std::chrono::seconds kCheckPatience(20);
+
+void end_hung_check() {
+  fmt::print(
+      "PROBLEM  the next step has made no progress for {} s. A mount or the backup store may hang; see `dmesg`\n"
+      "\nA start would hang.\n",
+      kCheckPatience.count());
+  std::fflush(stdout);
+  std::_Exit(EXIT_FAILURE);
+}
+
 int serve(const config::Outcome& outcome, const std::function<config::Outcome()>& read_again, const sigset_t& signals) {
   os::SystemClock clock;
   auto opened = os::open_zap_logger(log_destinations(outcome.config), log_options(outcome.config), clock);
@@ -159,8 +172,6 @@ int serve(const config::Outcome& outcome, const std::function<config::Outcome()>
     return report_failure(make_permanent(status));
   }
   os::ProcessExit process(log, [&log] { log.flush(); });
-  // That flag is meant for one start: another one would remove the members that were added since.
-  if (outcome.config.force_new_cluster) forbid_restart();
   process.restart_with(restart_now);
   handle_database_crashes(
       backend::suspect_path(cluster::MemberConfig{.data_dir = outcome.config.data_dir}.backend_path()));
@@ -234,6 +245,8 @@ int main(int argc, char** argv) {
   if (!only_check) pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   if (!only_check && !arguments.empty() && arguments[0] == "grpc-proxy") return app::run_grpc_proxy(arguments, signals);
 
+  const std::jthread hang_watch =
+      only_check ? os::watch_for_hang(app::kCheckPatience, app::end_hung_check) : std::jthread();
   os::PosixFileSystem files;
   config::ProcessEnvironment process_environment;
 

@@ -14,8 +14,7 @@ void prepare_restart(char** arguments);
 // or to break a restart loop: after five consecutive restarts whose runs each lasted less than a minute. Safe in a
 // signal handler.
 void restart_now();
-// Makes restart_now() do nothing from now on. Used during shutdown, and with --force-new-cluster, which must not be
-// applied twice.
+// Makes restart_now() do nothing from now on. Used during shutdown.
 void forbid_restart();
 // Resets the count of consecutive restarts. Call it when startup has made progress, such as a completed repair.
 void note_repair();

@@ -14,6 +14,7 @@
 #include "cli/command_tree.h"
 #include "config/build_info.h"
 #include "config/secrets.h"
+#include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "offline/directory_check.h"
 #include "os/crash_report.h"
@@ -116,6 +117,20 @@ Command check_command(Options& options) {
           }};
 }
 
+Command start_over_command(Options& options) {
+  return {
+      .usage = "start-over <data-dir>",
+      .summary = "Let a member without data bootstrap an empty cluster",
+      .description =
+          "Members without data wait if their backup or --founded-file shows that the cluster has existed. Run this "
+          "command for one of them to bootstrap an empty cluster anyway. It acts once, and deletes nothing.",
+      .run = [&options](const Arguments& arguments) {
+        options.dir.path = only_file(arguments, "start-over");
+        expect(datadir::allow_starting_over(options.console.environment().files, options.dir.paths()));
+        fmt::print("The member in {} may bootstrap an empty cluster.\n", options.dir.path);
+      }};
+}
+
 Command version_command(const std::string& program) {
   return {.usage = "version", .summary = "Show the tool and API versions", .run = [program](const Arguments&) {
             fmt::print("{}", config::tool_version_text(program));
@@ -143,6 +158,6 @@ int main(int argc, char** argv) {
       .commands = {snapshot_command(options, name), hash_command(options), defrag_command(options),
                    migrate_command(options), check_command(options), utl::du_command(options.console, options.format),
                    utl::recover_command(), utl::backup_command(options.format), utl::certs_command(options.console),
-                   version_command(name), cli::completion_command(name)}};
+                   start_over_command(options), version_command(name), cli::completion_command(name)}};
   return cli::run(program, arguments);
 }

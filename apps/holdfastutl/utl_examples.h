@@ -38,6 +38,7 @@ snapshot restore backup.db --data-dir=restored
 # Keep the revision and the history, to inspect them in a test cluster.
 snapshot restore backup.db --data-dir=inspected --bump-revision=0
 snapshot status backup.db --write-out=table
+start-over /var/lib/holdfast/m1
 )";
 
 }  // namespace holdfast::utl

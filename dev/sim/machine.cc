@@ -12,6 +12,7 @@
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "server/long_reads.h"
+#include "sim/literal_addresses.h"
 #include "sim/peer_traffic.h"
 #include "sim/simulated_backup.h"
 #include "sim/simulated_lmdb.h"
@@ -26,15 +27,7 @@ constexpr env::Duration kExitMax = std::chrono::milliseconds(100);
 // How long a member runs without the entries that it has lost, until an operator kills it.
 constexpr env::Duration kEndAfterLoss = std::chrono::seconds(5);
 
-// Resolves addresses to themselves. The simulation has no host names.
-class Addresses : public env::NameResolver {
- public:
-  absl::StatusOr<std::vector<std::string>> addresses(const std::string& host) override {
-    return std::vector<std::string>{host};
-  }
-  absl::StatusOr<std::vector<Service>> services(const std::string&) override { return absl::NotFoundError("no DNS"); }
-};
-Addresses addresses;
+LiteralAddresses addresses;
 
 Index stored_index(member::Member& member) {
   backend::ReadView view = member.backend()->view();

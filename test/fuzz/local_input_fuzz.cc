@@ -29,6 +29,7 @@
 #include "os/default_host.h"
 #include "os/prometheus_metrics.h"
 #include "os/resources.h"
+#include "sim/literal_addresses.h"
 #include "sim/sim_disk.h"
 #include "startup/copy_check.h"
 #include "test/fuzz/counting_random.h"
@@ -93,7 +94,8 @@ void parse_state_files(const std::string& text) {
   CountingRandom random;
   CHECK(datadir::next_id(disk, random, config).value_or(MemberId(1)) != MemberId());
   backup::read_backup_record(disk, config.member_dir());
-  startup::check_for_copy(wal::TestWorld(disk).world, config).IgnoreError();
+  sim::LiteralAddresses names;
+  startup::check_for_copy(wal::TestWorld(disk).world, names, config).IgnoreError();
   datadir::check_data_format(disk, config).IgnoreError();
   datadir::classify_file(text);
 }

@@ -58,6 +58,7 @@ struct MemberConfig {
   std::map<std::string, std::vector<std::string>> initial_cluster;
   std::string initial_cluster_token = "etcd-cluster";
   ClusterState initial_cluster_state = ClusterState::fresh;
+  std::string founded_file;  // see member/founding.h; may be empty
   // Returns the text of --members-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_members_file;
   // Returns the current mount points of the data directory and of the WAL. May block.
@@ -74,6 +75,7 @@ struct MemberConfig {
   bool strict_reconfig_check = true;
   bool has_peer_port = true;  // false with --listen-peer-urls=none
   bool force_new_cluster = false;
+  bool starts_over = false;  // this process has bootstrapped its cluster after `holdfastutl start-over`
   int max_learners = 1;
   bool learner_serves_clients = false;
   std::string max_cluster_version;                               // "X.Y.0"; empty: no limit

@@ -112,7 +112,7 @@ std::string to_json(const MemberStatus& s) {
       R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
       R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
       R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{},)"
-      R"("comparesHashes":{},)"
+      R"("comparesHashes":{},"startsOver":{},)"
       R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{},"mountPoints":{},)"
       R"("health":{},"backup":{},"backupEnd":{},"backupFrom":{},"unixMs":{},"fragmented":{},)"
       R"("indexMemory":{},"authMemory":{},"txnCopiedBytes":{},"clientMemory":{},"maxLearners":{}}})",
@@ -121,11 +121,11 @@ std::string to_json(const MemberStatus& s) {
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
       s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores),
       s.load.requests_per_minute, s.load.p99_us, s.load.sync_us, json_text(s.server_version), s.has_full_disk,
-      s.has_corruption, s.is_stopping, s.is_detached, s.compares_hashes, s.compacts_at_bytes, s.has_other_history,
-      json_ids(s.duplicates), static_cast<uint64_t>(s.incarnation), mount_points_json(s.mount_points),
-      health_json(s.health), json_text(s.backup), s.backup_end.value, s.backup_from.value, s.unix_ms,
-      s.fragmented_percent, s.limits.index_memory, s.limits.auth_memory, s.limits.txn_copied_bytes,
-      s.limits.client_memory, s.max_learners);
+      s.has_corruption, s.is_stopping, s.is_detached, s.compares_hashes, s.starts_over, s.compacts_at_bytes,
+      s.has_other_history, json_ids(s.duplicates), static_cast<uint64_t>(s.incarnation),
+      mount_points_json(s.mount_points), health_json(s.health), json_text(s.backup), s.backup_end.value,
+      s.backup_from.value, s.unix_ms, s.fragmented_percent, s.limits.index_memory, s.limits.auth_memory,
+      s.limits.txn_copied_bytes, s.limits.client_memory, s.max_learners);
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
@@ -153,6 +153,7 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "leaderPriority") return value.unsigned_number(s.leader_priority);
     if (name == "lacksEntries") return value.boolean(s.lacks_entries);
     if (name == "comparesHashes") return value.boolean(s.compares_hashes);
+    if (name == "startsOver") return value.boolean(s.starts_over);
     if (name == "slowDisk") return value.boolean(s.has_slow_disk);
     if (name == "fullDisk") return value.boolean(s.has_full_disk);
     if (name == "corruption") return value.boolean(s.has_corruption);

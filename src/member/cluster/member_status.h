@@ -87,6 +87,7 @@ struct MemberStatus {
   bool has_full_disk = false;      // or nearly full; see jobs::SpaceMonitor
   bool has_corruption = false;     // in its database, not repaired yet
   bool is_stopping = false;
+  bool starts_over = false;      // see MemberConfig
   bool compares_hashes = false;  // its hashes are fit for jobs::DivergenceCheck
   // The backend quota at which it agrees to jobs::EmergencyCompactor; 0: never.
   uint64_t compacts_at_bytes = 0;

@@ -29,12 +29,15 @@ constexpr std::string_view kMemberFiles[] = {"#-#.wal",
                                              "wal-witness",
                                              "scrub",
                                              "last-start",
+                                             "data-volume",
+                                             "data-volume.tmp",
                                              "last-start.tmp",
                                              "backup",
                                              "backup.tmp",
                                              "compaction"};
 constexpr std::string_view kPreservedFiles[] = {
-    "db.etcd-#", "db.empty", "holdfast.lmdb", "holdfast.lmdb.kept-#", "#-#.wal.broken", "#-#.snap.broken", kNextIdFile};
+    "db.etcd-#",      "db.empty",        "holdfast.lmdb", "holdfast.lmdb.kept-#",
+    "#-#.wal.broken", "#-#.snap.broken", kNextIdFile,     kStartOverFile};
 // LMDB files. Each comes with these suffixes (backend/lmdb/lmdb_engine.h).
 constexpr std::string_view kDatabaseFiles[] = {"db", "db.import-#", "db.tmp-lmdb", "holdfast.lmdb"};
 constexpr std::string_view kDatabaseSuffixes[] = {"",           "-lock",          ".guard",  ".suspect",

@@ -15,10 +15,12 @@ inline constexpr std::string_view kDataFormatPrefix = "format-";    // followed 
 inline constexpr std::string_view kClusterFilePrefix = "cluster-";  // followed by the database's cluster ID
 inline constexpr std::string_view kSetAsidePrefix = "set-aside-";   // a directory with old, unusable data
 inline constexpr std::string_view kNextIdFile = "next-member-id";   // holds the ID for the member's next join
+inline constexpr std::string_view kStartOverFile = "start-over";  // allows one bootstrap of a cluster that has existed
 // The names of the marker files (empty files that record a member's state), in the order of the enum Marker in
 // member_identity.h.
-inline constexpr std::string_view kMarkerNames[] = {"lacks-entries", "duplicate",      "retired",     "wrongly-removed",
-                                                    "restoring",     "restored-alone", "contradicted"};
+inline constexpr std::string_view kMarkerNames[] = {"lacks-entries",   "duplicate", "retired",
+                                                    "wrongly-removed", "restoring", "restored-alone",
+                                                    "contradicted",    "forced"};
 
 enum class FileKind : uint8_t {
   foreign,    // neither Holdfast nor etcd creates it

@@ -23,6 +23,10 @@ std::string next_id_path(const cluster::MemberConfig& config) {
   return config.data_dir + "/" + std::string(kNextIdFile);
 }
 
+std::string start_over_path(const cluster::MemberConfig& config) {
+  return config.data_dir + "/" + std::string(kStartOverFile);
+}
+
 constexpr size_t kIdDigits = 16;
 
 // Follows the ID in its file.
@@ -163,13 +167,27 @@ absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& rand
 }
 
 absl::Status forget_next_id(env::FileSystem& files, const cluster::MemberConfig& config) {
+  RETURN_IF_ERROR(remove_durably(files, start_over_path(config)));
   return remove_durably(files, next_id_path(config));
 }
 
-absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+absl::Status allow_starting_over(env::FileSystem& files, const cluster::MemberConfig& config) {
+  ASSIGN_OR_RETURN(const bool has_database, files.exists(config.backend_path()));
+  if (has_database)
+    return failed_precondition(fmt::format("{} has a member's data. Nothing was changed", config.data_dir));
+  RETURN_IF_ERROR(files.open(start_over_path(config), env::OpenMode::create_or_open).status());
+  return files.sync_directory(config.data_dir);
+}
+
+absl::StatusOr<bool> may_start_over(env::FileSystem& files, const cluster::MemberConfig& config) {
+  return files.exists(start_over_path(config));
+}
+
+absl::StatusOr<bool> has_unfinished_restore(const wal::WalEnvironment& environment,
+                                            const cluster::MemberConfig& config) {
   env::FileSystem& files = environment.files;
   if (const auto is_marked = has_marker(files, config, Marker::restoring); !is_marked.ok() || !*is_marked)
-    return is_marked.status();
+    return is_marked;
   const absl::StatusOr<bool> has_log = wal::exists(files, config.wal_path());
   RETURN_IF_ERROR(has_log.status());
   const MemberId id = next_id_in(read_next_id_file(files, config));
@@ -177,6 +195,11 @@ absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, 
     return failed_precondition(
         fmt::format("a restore was interrupted ({}), but the data there may not be its own; move it away",
                     marker_path(config, Marker::restoring)));
+  return true;
+}
+
+absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+  env::FileSystem& files = environment.files;
   coverage_probe<"datadir.unfinished_restore_deleted">();
   environment.logger.audited(Audited::deletion, LogLevel::warn, "deleting what an interrupted restore has left");
   for (const std::string& directory : {config.wal_path(), config.snap_dir()})

@@ -21,12 +21,13 @@ namespace holdfast::datadir {
 enum class Marker : uint8_t {
   lacks_entries,  // the WAL has lost entries that the member has acknowledged
   duplicate,      // another process has responded at the member's stored URL
-  // The others exist only with --initial-cluster-state=auto.
+  // These five exist only with --initial-cluster-state=auto.
   retired,          // the cluster has removed the member, or is about to replace it
   wrongly_removed,  // a peer reported the member as removed, but a later linearizable read showed that it isn't
   restoring,        // the database and the WAL are being made from a backup, and may be incomplete
   restored_alone,   // the member was restored from a backup, and no second voter has the data yet
-  contradicted      // the cluster has a different history; this data may have the only copy of some writes
+  contradicted,     // the cluster has a different history; this data may have the only copy of some writes
+  forced,           // the last start had --force-new-cluster
 };
 std::string marker_path(const cluster::MemberConfig& config, Marker marker);
 absl::StatusOr<bool> has_marker(env::FileSystem& files, const cluster::MemberConfig& config, Marker marker);
@@ -57,11 +58,19 @@ absl::Status make_needs_new_id(absl::Status status);
 // under another name or URL, as in a copied disk image.
 absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const cluster::MemberConfig& config,
                                  MemberId refused = {});
-// Deletes the file next-member-id, so that the ID is never used for a second WAL. Must be called once the WAL exists,
+// Deletes the files next-member-id and start-over, so that they are never used for a second WAL. Must be called once the WAL exists,
 // and before the member sends anything.
 absl::Status forget_next_id(env::FileSystem& files, const cluster::MemberConfig& config);
 
-// Deletes the database and the WAL if they have Marker::restoring. No other process may use them.
+// Lets the member bootstrap a cluster once, although a record shows that it has existed. FailedPrecondition if the
+// directory has a member's data.
+absl::Status allow_starting_over(env::FileSystem& files, const cluster::MemberConfig& config);
+absl::StatusOr<bool> may_start_over(env::FileSystem& files, const cluster::MemberConfig& config);
+
+// True if the directory has Marker::restoring. FailedPrecondition if its data may not be from that restore.
+absl::StatusOr<bool> has_unfinished_restore(const wal::WalEnvironment& environment,
+                                            const cluster::MemberConfig& config);
+// Deletes the database and the WAL of such a restore. No other process may use them.
 absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
 // Moves unusable data out of the way, so that the member can rejoin under the new ID `next`. member/ moves into

@@ -12,7 +12,9 @@
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "jobs/scrubber.h"
+#include "member/founding.h"
 #include "startup/copy_check.h"
+#include "startup/forced_start.h"
 
 namespace holdfast::member {
 
@@ -22,6 +24,7 @@ using State = Boot::State;
 
 constexpr env::Duration kPollInterval = std::chrono::milliseconds(100);
 constexpr env::Duration kVersionTimeout = std::chrono::seconds(3);
+constexpr env::Duration kFoundingCheckInterval = std::chrono::seconds(3), kWarningInterval = std::chrono::seconds(30);
 
 absl::Status cancelled() { return absl::CancelledError("interrupted"); }
 
@@ -113,18 +116,16 @@ env::Async<> Boot::run(UniqueFunction<void(absl::Status)> done) {
 }
 
 env::Async<absl::Status> Boot::open_and_verify() {
+  using Step = startup::StartPlan::Step;
+  co_await wait_for_volume();
   co_await wait_for_lock();
   if (!enter(State::inspecting)) co_return cancelled();
-  absl::Status status = inspect();
-  if (absl::IsFailedPrecondition(status))
-    status = co_await wait_for_cluster(std::move(status));
-  else if (status.ok() && had_wal_ && has_etcd_database_)
-    status = co_await check_takeover();
-  else if (status.ok() && !had_wal_ && !config_.is_auto())
-    status = co_await find_cluster();
-  else if (status.ok() && !had_wal_)
-    status = co_await wait_for_cluster(datadir::prepare_data_directory(parts_.environment.files, config_).status());
-  CO_RETURN_IF_ERROR(status);
+  CO_RETURN_IF_ERROR(co_await inspect());
+  if (plan_.step == Step::take_over) CO_RETURN_IF_ERROR(co_await check_takeover());
+  if (plan_.step == Step::find_cluster) CO_RETURN_IF_ERROR(co_await find_cluster());
+  if (plan_.step == Step::wait_for_cluster)
+    CO_RETURN_IF_ERROR(co_await wait_for_cluster(
+        plan_.has_wal ? plan_.unusable : datadir::prepare_data_directory(parts_.environment.files, config_).status()));
   while (member_ == nullptr)
     if (absl::Status unusable = co_await open_or_repair(); !unusable.ok())
       CO_RETURN_IF_ERROR(co_await wait_for_cluster(std::move(unusable)));
@@ -146,41 +147,73 @@ env::Async<> Boot::wait_for_lock() {
   } while (is_locked());
 }
 
-absl::Status Boot::inspect() {
-  RETURN_IF_ERROR(datadir::check_data_format(parts_.environment.files, config_));
-  RETURN_IF_ERROR(datadir::discard_unfinished_restore(parts_.environment.for_wal(), config_));
-  const absl::StatusOr<bool> has_wal = wal::exists(parts_.environment.files, config_.wal_path());
-  RETURN_IF_ERROR(has_wal.status());
-  had_wal_ = *has_wal;
-  const absl::StatusOr<bool> stores = had_wal_ ? startup::check_for_copy(parts_.environment.for_wal(), config_) : false;
-  RETURN_IF_ERROR(stores.status());
-  stores_settings_ = *stores;
-  RETURN_IF_ERROR(read_database_format());
-  return parts_.environment.files.remove_all(config_.restore_dir());
+void Boot::report_wait(const std::string& what, const std::string& reason) {
+  parts_.on_progress(fmt::format("{}: {}", what, reason));
+  if (parts_.executor.now() < next_warning_) return;
+  next_warning_ = parts_.executor.now() + kWarningInterval;
+  parts_.environment.log.warn(what, {{"reason", reason}});
 }
 
-absl::Status Boot::read_database_format() {
-  const auto format = backend::format_of(parts_.environment.files, config_.backend_path());
-  if (!absl::IsDataLoss(format.status())) RETURN_IF_ERROR(format.status());  // opening reports corruption
-  has_etcd_database_ = format.ok() && *format == backend::FileFormat::bbolt;
-  return absl::OkStatus();
+env::Async<> Boot::wait_for_volume() {
+  for (std::string reason; !(reason = startup::find_missing_data_volume(parts_.environment.files, config_)).empty();) {
+    report_wait("waiting for a volume", reason);
+    co_await env::delay(parts_.executor, kPollInterval);
+  }
+}
+
+env::Async<absl::Status> Boot::inspect() {
+  const wal::WalEnvironment environment = parts_.environment.for_wal();
+  if (has_force_flag_) {
+    const absl::StatusOr<std::string> reason =
+        co_await startup::find_reason_not_to_force({parts_.executor, *parts_.network.remote, environment, config_});
+    CO_RETURN_IF_ERROR(reason.status());
+    config_.force_new_cluster = reason->empty();
+    if (!reason->empty()) environment.logger.warn("ignoring --force-new-cluster", {{"reason", *reason}});
+  }
+  const absl::StatusOr<startup::StartPlan> plan = startup::plan_start(environment, parts_.names, config_);
+  CO_RETURN_IF_ERROR(plan.status());
+  plan_ = *plan;
+  if (plan_.discards_restore) CO_RETURN_IF_ERROR(datadir::discard_unfinished_restore(environment, config_));
+  if (!has_force_flag_)
+    CO_RETURN_IF_ERROR(datadir::set_marker(environment.files, config_, datadir::Marker::forced, false));
+  co_return environment.files.remove_all(config_.restore_dir());
+}
+
+absl::Status Boot::check_founding_records() {
+  env::FileSystem& files = parts_.environment.files;
+  if (parts_.executor.now() >= next_founding_check_) {  // a store charges for each request
+    founding_objection_ = check_may_bootstrap({.files = files,
+                                               .config = config_,
+                                               .backup = parts_.backup ? &parts_.backup->bulk.store : nullptr,
+                                               .restore = parts_.restore ? &*parts_.restore : nullptr});
+    next_founding_check_ = parts_.executor.now() + kFoundingCheckInterval;
+  }
+  ASSIGN_OR_RETURN(const bool has_wal, wal::exists(files, config_.wal_path()));
+  if (has_wal)
+    parts_.environment.process.restart(
+        fmt::format("{} has appeared, as after a late mount; restarting", config_.wal_path()));
+  return founding_objection_;
 }
 
 env::Async<absl::Status> Boot::find_cluster() {
   if (!enter(State::finding_cluster)) co_return cancelled();
   parts_.on_progress("looking for the other members");
-  startup::ClusterFinder finder({.executor = parts_.executor,
-                                 .remote = parts_.network.remote,
-                                 .names = parts_.names,
-                                 .discovery = parts_.discovery ? &parts_.discovery() : nullptr,
-                                 .log = parts_.environment.log},
-                                config_);
+  startup::ClusterFinder finder(
+      {.executor = parts_.executor,
+       .remote = parts_.network.remote,
+       .names = parts_.names,
+       .discovery = parts_.discovery ? &parts_.discovery() : nullptr,
+       .log = parts_.environment.log,
+       .check_may_bootstrap = [this] { return check_founding_records(); },
+       .on_wait = [this](const std::string& reason) { report_wait("waiting for a cluster", reason); }},
+      config_);
   co_return set_origin(co_await finder.find());
 }
 
 absl::Status Boot::set_origin(const absl::StatusOr<cluster::ClusterOrigin>& origin) {
   RETURN_IF_ERROR(origin.status());
   origin_ = *origin;
+  ASSIGN_OR_RETURN(config_.starts_over, datadir::may_start_over(parts_.environment.files, config_));
   const auto directory = datadir::prepare_data_directory(parts_.environment.files, config_);
   if (!directory.ok() || directory->has_log || directory->has_etcd_database) return directory.status();
   return startup::store_start_settings(parts_.environment.files, config_);
@@ -204,7 +237,8 @@ env::Async<absl::Status> Boot::wait_for_cluster(absl::Status unusable) {
           .random = environment.random,
           .process = environment.process,
           .log = environment.log,
-          .on_wait = [this](const std::string& reason) { parts_.on_progress("waiting for a cluster: " + reason); }},
+          .on_wait = [this](const std::string& reason) { parts_.on_progress("waiting for a cluster: " + reason); },
+          .check_may_bootstrap = [this] { return check_founding_records(); }},
       config_, std::move(unusable), *std::move(identity));
   if (!enter(State::waiting_for_cluster)) co_return cancelled();
   const startup::ClusterFinder::Result origin = co_await auto_finder_->find();
@@ -275,8 +309,10 @@ env::Async<absl::Status> Boot::open_or_repair() {
   });
   const absl::Status status = co_await opening;
   if (status.ok()) co_return status;
-  if (has_etcd_database_) CO_RETURN_IF_ERROR(read_database_format());  // the takeover may have converted it
-  if (!startup::is_repairable(status) || origin_ || has_etcd_database_) co_return status;
+  // The takeover may have converted the database.
+  const auto is_etcd = plan_.has_etcd_database ? startup::has_etcd_database(parts_.environment.files, config_) : false;
+  CO_RETURN_IF_ERROR(is_etcd.status());
+  if (!startup::is_repairable(status) || origin_ || *is_etcd) co_return status;
   if (repair_ != nullptr && !repair_->can_try(status))
     parts_.environment.process.restart(fmt::format("the data is corrupt again after its repair: {}", message(status)));
   co_return co_await repair(status);
@@ -327,7 +363,9 @@ env::Async<absl::Status> Boot::verify() {
   env::FileSystem& files = member_files_;
   for (const absl::Status& status :
        {datadir::store_data_format(files, config_),
-        stores_settings_ ? startup::store_start_settings(files, config_) : absl::OkStatus(),
+        plan_.stores_settings ? startup::store_start_settings(files, config_) : absl::OkStatus(),
+        has_force_flag_ ? datadir::set_marker(files, config_, datadir::Marker::forced, true) : absl::OkStatus(),
+        startup::store_data_volume(files, config_),
         datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())}) {
     if (status.ok()) continue;
     if (!absl::IsResourceExhausted(status)) co_return status;
@@ -364,6 +402,10 @@ void Boot::report_wait_for_leader() {
 env::Async<> Boot::serve() {
   constexpr char kStep[] = "waiting for a second member to get the restored data";
   if (!enter(is_restored_alone_ ? State::waiting_for_second_voter : State::serving)) co_return;
+  // A read-only file is up to the deployment, as with the Helm chart.
+  if (const absl::Status status = record_founding(parts_.environment.files, config_); !status.ok())
+    parts_.environment.log.write(absl::IsPermissionDenied(status) ? LogLevel::info : LogLevel::warn,
+                                 "can't create --founded-file", {{"error", message(status)}}, __FILE__, __LINE__);
   if (!is_restored_alone_) co_return ready_();
   for (uint64_t polls = 0; needs_second_voter(config_, member_->status()); ++polls) {
     coverage_probe<"member.waits_for_second_voter">();

@@ -21,14 +21,15 @@
 #include "member/member.h"
 #include "startup/auto_finder.h"
 #include "startup/data_repair.h"
+#include "startup/start_plan.h"
 
 namespace holdfast::member {
 
 class Boot {
  public:
   enum class State : uint8_t {
-    waiting_for_lock,     // another process may still have the database open
-    inspecting,           // checks the format, and deletes what an interrupted restore has left
+    waiting_for_lock,     // another process may still have the database open, or its volume is missing
+    inspecting,           // makes a startup::StartPlan, and deletes what an interrupted restore has left
     finding_cluster,      // no WAL, with --initial-cluster-state=new or existing
     waiting_for_cluster,  // no usable data, with --initial-cluster-state=auto
     restoring,            // --restore-from-backup
@@ -59,8 +60,8 @@ class Boot {
     // Gets a line for operators about what startup is doing or waiting for.
     std::function<void(const std::string&)> on_progress;
   };
-  Boot(Parts parts, const cluster::MemberConfig& config)
-      : parts_(std::move(parts)), config_(config), member_files_(parts_.environment.files, config) {}
+  Boot(Parts parts, cluster::MemberConfig config)
+      : parts_(std::move(parts)), config_(std::move(config)), member_files_(parts_.environment.files, config_) {}
 
   // Runs until the member is open and verified, which may wait for peers indefinitely. Any thread, once.
   // is_permanent() is true for an error that another start would repeat.
@@ -75,7 +76,7 @@ class Boot {
   bool is_processing_data() const;
 
   // Call these from a callback, or after open() has finished.
-  bool had_wal() const { return had_wal_; }  // known after `inspecting`
+  bool had_wal() const { return plan_.has_wal; }  // known after `inspecting`
   // True if, when it was opened, the member held a restored backup that no second voter had yet.
   bool is_restored_alone() const { return is_restored_alone_; }
   const std::optional<cluster::ClusterOrigin>& origin() const { return origin_; }  // of a new member
@@ -92,8 +93,10 @@ class Boot {
   env::Async<> run(UniqueFunction<void(absl::Status)> done);
   env::Async<absl::Status> open_and_verify();
   env::Async<> wait_for_lock();
-  absl::Status inspect();
-  absl::Status read_database_format();
+  env::Async<> wait_for_volume();
+  void report_wait(const std::string& what, const std::string& reason);
+  env::Async<absl::Status> inspect();
+  absl::Status check_founding_records();
   env::Async<absl::Status> find_cluster();
   absl::Status set_origin(const absl::StatusOr<cluster::ClusterOrigin>& origin);
   env::Async<absl::Status> wait_for_cluster(absl::Status unusable);
@@ -108,12 +111,13 @@ class Boot {
   cluster::OpenEngine engine_opener(backend::Sync sync);
 
   const Parts parts_;
-  const cluster::MemberConfig& config_;
+  cluster::MemberConfig config_;  // Boot decides force_new_cluster and starts_over
+  const bool has_force_flag_ = config_.force_new_cluster;
   datadir::AttachedFiles member_files_;
   Task ready_;
-  bool had_wal_ = false;
-  bool stores_settings_ = false;  // see startup::check_for_copy()
-  bool has_etcd_database_ = false;
+  startup::StartPlan plan_;
+  absl::Status founding_objection_;  // the last result of check_founding_records()
+  env::Instant next_founding_check_, next_warning_;
   bool is_restored_alone_ = false;  // see datadir::Marker::restored_alone
   std::optional<cluster::ClusterOrigin> origin_;
 

@@ -277,6 +277,7 @@ cluster::MemberStatus MemberJobs::status() const {
       .has_full_disk = view.has_low_disk(),
       .has_corruption = !view.backend()->corruption().empty(),
       .is_stopping = is_stopping_,
+      .starts_over = dependencies_.config.starts_over,
       .compares_hashes = true,
       .is_detached = directory_.is_detached()};
   const auto cluster = view.cluster();

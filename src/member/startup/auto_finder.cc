@@ -309,10 +309,15 @@ BootstrapDecision AutoFinder::conclude(const NamedStatuses& others) {
   BootstrapDecision prospect = decide_bootstrap(self, owner_, others);
   may_be_foreign_ = !unusable_.ok() && !prospect.is_own_cluster;
   const std::optional<cluster::ClusterOrigin> before = std::exchange(candidate_, prospect.origin);
-  if (!prospect.origin || !prospect.is_first) return prospect;
-  if (!may_bootstrap(*prospect.origin, before))
+  if (!prospect.origin || prospect.origin->kind == cluster::ClusterOrigin::Kind::joined) return prospect;
+  if (prospect.is_first && !may_bootstrap(*prospect.origin, before))
     return waiting("all members are empty, and will bootstrap a cluster unless an existing cluster contacts them");
-  if (!self.restores.empty()) {
+  // The member that has bootstrapped first may lack the record, as on a new machine.
+  const bool starts_over =
+      std::ranges::any_of(others, [](const auto& each) { return each.second.ok() && each.second->starts_over; });
+  if (const absl::Status objection = starts_over ? absl::OkStatus() : parts_.check_may_bootstrap(); !objection.ok())
+    return waiting(std::string(message(objection)));
+  if (prospect.is_first && !self.restores.empty()) {
     std::erase_if(prospect.origin->members, [&](const MemberRecord& member) { return member.id != self.id; });
     prospect.origin->cluster = membership::bootstrap_cluster_id(prospect.origin->members);
   }

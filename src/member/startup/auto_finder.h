@@ -55,6 +55,8 @@ class AutoFinder {
     env::Process& process;
     Logger& log;
     std::function<void(const std::string&)> on_wait = {};  // gets each new reason for waiting, on the executor
+    // Returns why this member must not bootstrap the cluster.
+    std::function<absl::Status()> check_may_bootstrap = absl::OkStatus;
   };
   // `unusable` says why the existing data can't be used: an error for which datadir::needs_new_id() is true, or OK for
   // an empty directory. `owner` identifies the cluster that the data came from. The data is quarantined (moved to

@@ -148,7 +148,8 @@ absl::Status verify_bootstrap(env::NameResolver& names, const cluster::MemberCon
   return equal.ok() ? equal : not_advertised(config, equal);
 }
 
-ClusterFinder::ClusterFinder(Parts parts, const cluster::MemberConfig& config) : parts_(parts), config_(config) {}
+ClusterFinder::ClusterFinder(Parts parts, const cluster::MemberConfig& config)
+    : parts_(std::move(parts)), config_(config) {}
 
 env::Async<ClusterFinder::Result> ClusterFinder::find() {
   CO_RETURN_IF_ERROR(check_initial_cluster(config_));
@@ -215,8 +216,20 @@ env::Async<ClusterFinder::Result> ClusterFinder::bootstrap() {
       co_await compare_urls(config_.advertise_peer_urls, config_.initial_cluster.at(config_.name));
   if (!equal.ok()) co_return not_advertised(config_, equal);
   const MemberId own = self().id;
+  // An initial member may start late, so a cluster that has had a leader counts for more than a record.
+  absl::StatusOr<Membership> cluster;
+  while (true) {
+    cluster = co_await query_members(kBootstrapTimeout);
+    const auto is_published = [](const membership::MemberRecord& member) { return !member.client_urls.empty(); };
+    if (cluster.ok() && std::ranges::any_of(cluster->members, is_published)) break;
+    const absl::Status objection = parts_.check_may_bootstrap();
+    if (objection.ok() || (cluster.ok() && co_await does_another_start_over())) break;
+    parts_.on_wait(std::string(message(objection)));
+    co_await env::delay(parts_.executor, kBootstrapTimeout);
+    unasked_urls_ = urls_of_others();
+  }
   // MEM-12: a member that lost its disk must not bootstrap the cluster again, because it may already have voted.
-  if (const absl::StatusOr<Membership> cluster = co_await query_members(kBootstrapTimeout); cluster.ok()) {
+  if (cluster.ok()) {
     if (has_started(cluster->members, own))
       co_return failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(own.value)));
     CO_RETURN_IF_ERROR(cluster::check_none_too_old(co_await query_versions(kBootstrapTimeout, LogLevel::debug)));
@@ -226,6 +239,14 @@ env::Async<ClusterFinder::Result> ClusterFinder::bootstrap() {
                                    .self = own,
                                    .cluster = membership::bootstrap_cluster_id(members_),
                                    .members = members_};
+}
+
+env::Async<bool> ClusterFinder::does_another_start_over() {
+  const cluster::StatusSurvey survey{parts_.executor, parts_.remote, kBootstrapTimeout};
+  const auto statuses =
+      co_await env::call<cluster::MemberStatuses>(&cluster::StatusSurvey::query_members, survey, others());
+  co_return std::ranges::any_of(statuses,
+                                [](const auto& each) { return each.second.ok() && each.second->starts_over; });
 }
 
 // Replaces the members from the flags.

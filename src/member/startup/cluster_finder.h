@@ -7,6 +7,7 @@
 // cluster, and whether this server's version may join one.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -42,6 +43,9 @@ class ClusterFinder {
     env::NameResolver& names;
     Discovery* discovery;  // null: the members come from --initial-cluster
     Logger& log;
+    // Returns why this member must not bootstrap the cluster. It then waits, and calls `on_wait`.
+    std::function<absl::Status()> check_may_bootstrap = absl::OkStatus;
+    std::function<void(const std::string&)> on_wait = {};
   };
   ClusterFinder(Parts parts, const cluster::MemberConfig& config);
 
@@ -54,6 +58,7 @@ class ClusterFinder {
   using Members = std::vector<membership::MemberRecord>;
   using Membership = cluster::RemoteCluster::Membership;
   env::Async<Result> bootstrap();
+  env::Async<bool> does_another_start_over();
   env::Async<absl::Status> discover();
   env::Async<Result> join();
   env::Async<absl::StatusOr<Membership>> find_matching_membership();

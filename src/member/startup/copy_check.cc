@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_split.h"
 #include "base/errors.h"
+#include "base/url.h"
 #include "cluster/desired_members.h"
 #include "cluster/identity_rules.h"
 #include "datadir/cluster_identity.h"
@@ -44,9 +45,20 @@ absl::StatusOr<std::optional<cluster::StartSettings>> read_settings(env::FileSys
   return encode_settings(settings) == *text ? std::optional(settings) : std::nullopt;
 }
 
+// Returns each "address:port" that the URLs lead to. A name that can't be resolved has none.
+std::vector<std::string> addresses_of(env::NameResolver& names, const std::vector<std::string>& urls) {
+  std::vector<std::string> addresses;
+  for (const std::string& text : urls)
+    if (const Url url = split_url(text); url.is_http())
+      for (const std::string& address : names.addresses(url.hostname()).value_or(std::vector<std::string>()))
+        addresses.push_back(fmt::format("{}:{}", address, url.port()));
+  return addresses;
+}
+
 }  // namespace
 
-absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, env::NameResolver& names,
+                                    const cluster::MemberConfig& config) {
   const auto stored = read_settings(environment.files, settings_path(config));
   RETURN_IF_ERROR(stored.status());
   if (!stored->has_value() || config.force_new_cluster) return true;
@@ -59,6 +71,12 @@ absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, cons
   const absl::StatusOr<LocalData> local = read_local_data(
       environment, {.data_dir = config.data_dir, .wal_dir = config.wal_dir, .thresholds = config.thresholds});
   if (local.ok() && cluster::overlap(local->own_urls, now.own_urls)) return true;
+  // A member that is still where its stored URL leads is no copy, however that is spelled. A shared proxy may have the
+  // same address for several clusters, though.
+  if (now.name == last.name && now.token == last.token &&
+      cluster::overlap(addresses_of(names, local.ok() ? local->own_urls : last.own_urls),
+                       addresses_of(names, now.own_urls)))
+    return true;
   const std::vector<std::string> peers = local.ok() ? local->peer_urls : last.peer_urls;
   if (config.read_members_file && last.peer_urls.empty()) last.peer_urls = peers;  // the file changes without a restart
   const std::string evidence = cluster::find_foreign_setting(last, now, peers);
@@ -75,7 +93,7 @@ absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, cons
       "{6} "
       "--initial-advertise-peer-urls {3} --data-dir NEW`. To move the member, stop the original, run `holdfastctl "
       "member "
-      "update {7} --peer-urls {3}`, and delete {8}. If the URLs are only spelled differently, just delete that file",
+      "update {7} --peer-urls {3}`, and delete {8}. If it hasn't moved, check that DNS resolves its name",
       config.data_dir, last.name, fmt::join(last.own_urls, ","), fmt::format("{}", fmt::join(now.own_urls, ",")),
       evidence, fmt::join(peers, ","), config.name, local.ok() ? fmt::format("{:x}", local->self.node_id.value) : "ID",
       settings_path(config)));

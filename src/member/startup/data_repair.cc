@@ -63,7 +63,8 @@ absl::StatusOr<std::string> predict_log_repair(const wal::WalEnvironment& enviro
   for (const raft::EntryId target : targets)
     for (const raft::EntryId base : {raft::EntryId{log.snapshot.term, log.snapshot.index}, local->summary.committed})
       if ((base.index || local->may_replay_from_start) && !log.fragments.trace(base, target).missing)
-        return "repair its WAL by itself, because no needed entry is lost";
+        return local->has_older_log ? "continue WITHOUT THE LAST WRITES, because its WAL is older than its other files"
+                                    : "repair its WAL by itself, because no needed entry is lost";
   if (local->peer_urls.empty())
     return absl::DataLossError("The readable data names no other member to repair the WAL from. " +
                                advice_without_peers(config));
@@ -113,6 +114,13 @@ absl::Status DataRepair::begin(absl::Status error) {
     return datadir::needs_new_id(local.status()) ? datadir::make_needs_new_id(both) : both;
   }
   local_ = *std::move(local);
+  {
+    const MutexLock lock(mutex_);
+    status_ = {.id = local_.self.node_id,
+               .cluster = local_.self.cluster_id,
+               .applied = local_.summary.applied,
+               .members = local_.members};
+  }
   wal::SalvagedLog& log = local_.log;
   // The WAL comes first, because it must record a fetched database.
   const bool is_database = backend::is_corruption(error_);
@@ -316,6 +324,12 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
                                "a quorum has lost the end of its WALs. All entries known to have been fsynced are "
                                "recovered, but after a power failure later ones may be lost",
                                {{"last-index", last}});
+  if (local_.has_older_log)
+    environment.logger.audited(
+        Audited::repair, LogLevel::error,
+        "the WAL is older than the other files, as in a copy of a running member. The member "
+        "continues without the later writes, and uses their revisions again; restart its clients",
+        {{"last-index", last}});
   cluster::repairs_counter(environment.metrics, "wal").increment();
   environment.logger.audited(Audited::repair, LogLevel::warn, "repaired the WAL",
                              {{"snapshot-index", at.index}, {"last-index", last}, {"term", term}});
@@ -392,6 +406,13 @@ env::Async<DataRepair::Outcome> DataRepair::replace_database(std::string obstacl
 }
 
 // --- requests of other members ---
+
+cluster::MemberStatus DataRepair::status() const {
+  const MutexLock lock(mutex_);
+  cluster::MemberStatus status = status_;
+  if (config_.is_auto()) status.wanted = desired_.list();
+  return status;
+}
 
 void DataRepair::respond(std::string_view bytes, UniqueFunction<void(absl::StatusOr<std::string>)> done) {
   std::optional<cluster::RepairRequest> request = cluster::decode_repair_request(bytes);

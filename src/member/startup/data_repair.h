@@ -12,6 +12,7 @@
 
 #include "backend/database_file.h"
 #include "backend/lmdb/lmdb_engine.h"
+#include "base/mutex.h"
 #include "cluster/desired_members.h"
 #include "env/backoff.h"
 #include "env/process.h"
@@ -51,6 +52,8 @@ class DataRepair {
   // True from a round that couldn't repair anything until a download begins or run() is called again. Any thread.
   bool is_waiting() const { return is_waiting_; }
 
+  // Returns what this member can still read about its cluster. Any thread.
+  cluster::MemberStatus status() const;
   // Handles an encoded RepairRequest while run() is in progress. Any thread; `done` runs on any thread.
   void respond(std::string_view request, UniqueFunction<void(absl::StatusOr<std::string>)> done);
 
@@ -87,6 +90,8 @@ class DataRepair {
   RepairPeers peers_;
   DatabaseFetcher fetcher_;
   std::atomic<int> queued_requests_ = 0;
+  mutable Mutex mutex_;
+  cluster::MemberStatus status_ ABSL_GUARDED_BY(mutex_);
   bool has_recovered_log_ = false, has_rebuilt_ = false, has_replaced_ = false;
 
   // The current run().

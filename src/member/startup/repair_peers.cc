@@ -13,6 +13,7 @@
 #include "fmt/format.h"
 #include "lease/lessor.h"
 #include "membership/v2_store.h"
+#include "wal/parity.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::startup {
@@ -109,7 +110,7 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
                         LocalData& local) {
   std::vector<membership::MemberRecord> records;
   if (const auto cluster = membership::from_v2_store_json(newest.data.view(), local.self.cluster_id)) {
-    records = cluster->members_except(local.self.node_id);
+    for (const auto& [id, member] : cluster->members()) records.push_back(member);
     local.removed = cluster->removed();
     if (const auto* own = cluster->find(local.self.node_id)) local.own_urls = own->peer_urls;
   }
@@ -130,6 +131,8 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
     if (change->node_id == local.self.node_id && !context->member.peer_urls.empty())
       local.own_urls = context->member.peer_urls;
   }
+  local.members = records;
+  std::erase_if(local.members, [&](const membership::MemberRecord& each) { return local.removed.contains(each.id); });
   if (config.force_new_cluster || members == std::set{local.self.node_id}) return absl::OkStatus();
   const auto stored = env::list_if_present(files, config.snap_dir());
   RETURN_IF_ERROR(stored.status());
@@ -148,21 +151,13 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
   return absl::OkStatus();
 }
 
-}  // namespace
-
-std::set<std::string> urls_of_others(const membership::InitialCluster& list, const cluster::MemberConfig& config) {
-  std::set<std::string> urls;
-  for (const auto& [name, listed] : list)
-    if (name != config.name) urls.insert(listed.begin(), listed.end());
-  for (const std::string& own : config.advertise_peer_urls) urls.erase(own);
-  return urls;
-}
-
-absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+// With `has_witnesses`, the WAL must reach as far as the witness file and the database say.
+absl::StatusOr<LocalData> read_files(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                                     bool has_witnesses) {
   env::FileSystem& files = environment.files;
   RETURN_IF_ERROR(wal::settle_tail(files, environment.logger, config.wal_path()));
   const auto salvage = [&](wal::Collected collected) {
-    return wal::salvage(files, config.wal_path(), config.witness_path(), 0, collected);
+    return wal::salvage(files, config.wal_path(), has_witnesses ? config.witness_path() : "", 0, collected);
   };
   const uint64_t bytes_max = config.thresholds.salvaged_bytes();  // a WAL from etcd can have far more
   auto salvaged = salvage({.bytes_max = bytes_max});
@@ -204,9 +199,9 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
   const raft::SnapshotMetadata& at = newest.metadata;
   // The database is committed only after the WAL's fsync, so it is a witness too.
   if (const absl::Status lost = datadir::check_log_reaches(log.last.index, at.index); !lost.ok()) {
-    log.corruption.Update(lost);
     log.last = {at.term, at.index};
-    log.end = wal::LogEnd::corrupt;
+    if (has_witnesses) log.corruption.Update(lost);
+    if (has_witnesses) log.end = wal::LogEnd::corrupt;
   }
   local.summary = {.member = self->node_id,
                    .term = std::max(log.state.term, at.term),
@@ -220,6 +215,32 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
   local.summary.lineage = committed_lineage(files, config, local);
   RETURN_IF_ERROR(find_peers(files, config, newest, local));
   return local;
+}
+
+}  // namespace
+
+std::set<std::string> urls_of_others(const membership::InitialCluster& list, const cluster::MemberConfig& config) {
+  std::set<std::string> urls;
+  for (const auto& [name, listed] : list)
+    if (name != config.name) urls.insert(listed.begin(), listed.end());
+  for (const std::string& own : config.advertise_peer_urls) urls.erase(own);
+  return urls;
+}
+
+absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+  ASSIGN_OR_RETURN(LocalData local, read_files(environment, config, /*has_witnesses=*/true));
+  // A separate WAL may be older because its volume isn't mounted.
+  const bool is_alone = local.peer_urls.empty() && local.summary.voters == std::set{local.self.node_id};
+  if (!is_alone || local.log.end <= wal::LogEnd::torn || !config.wal_dir.empty()) return local;
+  // A copy reads the slots of a segment before its records, so it has the last batch that they describe.
+  ASSIGN_OR_RETURN(const bool is_whole, wal::has_whole_last_batch(environment.files, config.wal_path()));
+  ASSIGN_OR_RETURN(LocalData copy, read_files(environment, config, /*has_witnesses=*/false));
+  if (!is_whole || !copy.log.corruption.ok() || copy.log.end != wal::LogEnd::intact ||
+      copy.log.last_sequence != local.log.last_sequence)
+    return local;
+  copy.log.corruption = local.log.corruption;
+  copy.has_older_log = true;
+  return copy;
 }
 
 void align_leases(const LocalData& local, std::span<const backend::Gap> gaps,

@@ -19,13 +19,16 @@ struct LocalData {
   wal::SalvagedLog log;
   raft::Snapshot applied = {};  // describes the database's state; empty if that can't be read
   cluster::LogSummary summary = {};
-  std::vector<std::string> peer_urls = {};  // empty if the member is alone, and with --force-new-cluster
-  std::vector<std::string> own_urls = {};   // as the cluster stores them
+  std::vector<std::string> peer_urls = {};             // empty if the member is alone, and with --force-new-cluster
+  std::vector<std::string> own_urls = {};              // as the cluster stores them
+  std::vector<membership::MemberRecord> members = {};  // one may occur again, with later URLs
   std::set<MemberId> removed = {};
   // False if the cluster may have been restored, and the record of that snapshot is lost.
   bool may_replay_from_start = true;
   bool lacks_entries = false;  // see datadir::Marker
   bool has_diverged = false;   // its database is known to differ from those of the other members
+  // It is the only voter, and its WAL is intact but older than its other files, as in a file-by-file copy.
+  bool has_older_log = false;
 };
 // Changes nothing, and blocks on the disk. DataLoss if not even the member's ID can be read.
 absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);

@@ -132,6 +132,7 @@ struct ServerConfig {
   std::string initial_cluster_state;
   std::string initial_cluster_token;
   std::string members_file;
+  std::string founded_file;
   std::string prefix_quotas_file;
   uint64_t leader_priority = 0;
   DiscoveryConfig discovery;

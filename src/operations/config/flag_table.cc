@@ -116,6 +116,9 @@ const ServerFlag kFlags[] = {
     {"members-file", at<&C::members_file>, "", "", built, Group::clustering, "",
      "File that lists the desired members as name=URL. Requires --initial-cluster-state=auto, and replaces "
      "--initial-cluster. The cluster reloads the file, and removes members that aren't listed. Holdfast only."},
+    {"founded-file", at<&C::founded_file>, "", "", built, Group::clustering, "",
+     "File outside the data volume, which the member creates once its cluster has a leader. While the file exists, the "
+     "member doesn't bootstrap an empty cluster. Holdfast only."},
     {"leader-priority", at<&C::leader_priority>, "1", "", built, Group::clustering, "",
      "Leadership moves to a healthy member with a higher priority. A member with priority 0 leads only until it can "
      "transfer leadership. Holdfast only."},

@@ -49,6 +49,8 @@ std::string advice_to_proceed(const std::string& reason) {
       {"waiting to repair",
        "Keep its data directory, and start all other members, even corrupt ones. If the repair still waits, replace "
        "this member if the cluster has a quorum; otherwise follow docs/lost-majority.md."},
+      {"holdfastutl start-over",
+       "Check the machines' mounts (`findmnt`). If the volumes are lost, restore the backup (docs/volumes.md)."},
       {"Mount its volume",
        "Check the machine's mounts (`findmnt`). Remove the member only if its volume is permanently lost."},
       {"is left alone",

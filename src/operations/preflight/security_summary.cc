@@ -73,7 +73,7 @@ std::optional<cluster::Finding> check_peer_port(const config::ServerConfig& conf
       cluster::Severity::warning, "peer-port-open",
       fmt::format("Authentication is enabled, but the peer port of {} isn't restricted to members. Peer TLS: {}.",
                   config.name, peers.how),
-      "Anyone who can connect to the peer port can read and write every key, regardless of users and roles.",
+      "Anyone who can intercept peer traffic, or take a stopped member's address, can read and write every key.",
       "Use mutual TLS with a CA that signs only peer certificates, or with --peer-cert-allowed-cn. For a single "
       "member, set --listen-peer-urls=none."};
 }

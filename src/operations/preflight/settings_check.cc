@@ -279,10 +279,11 @@ std::vector<Finding> SettingsWatch::check(size_t member_count) {
                         "Correct or remove the setting, and restart the member."});
   check_handshakes(findings);
   if (forces_new_cluster_)
-    findings.push_back({member_count > 1 ? Severity::critical : Severity::note, "one-off-flag",
-                        fmt::format("{} has --force-new-cluster in its configuration.", config_.name),
-                        "Each start with this flag removes all other members.",
-                        "Remove the flag before the member restarts."});
+    findings.push_back(
+        {member_count > 1 ? Severity::warning : Severity::note, "one-off-flag",
+         fmt::format("{} has --force-new-cluster in its configuration.", config_.name),
+         "Unless the last start had it too, a start without a running majority removes all other members.",
+         "Remove the flag before the member restarts."});
   if (config_.unsafe_no_fsync)
     findings.push_back({Severity::warning, "no-fsync", fmt::format("{} runs with --unsafe-no-fsync.", config_.name),
                         "A power failure can lose acknowledged writes.",

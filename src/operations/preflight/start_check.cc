@@ -18,6 +18,7 @@
 #include "datadir/member_identity.h"
 #include "datadir/takeover.h"
 #include "fmt/format.h"
+#include "member/founding.h"
 #include "membership/initial_cluster.h"
 #include "net/system_name_resolver.h"
 #include "os/posix_file_system.h"
@@ -33,11 +34,13 @@
 #include "preflight/settings_check.h"
 #include "preflight/sync_probe.h"
 #include "settings/client_ports.h"
+#include "settings/member_backup.h"
 #include "settings/member_settings.h"
 #include "settings/resource_limits.h"
 #include "startup/auto_finder.h"
-#include "startup/copy_check.h"
 #include "startup/data_repair.h"
+#include "startup/forced_start.h"
+#include "startup/start_plan.h"
 #include "tls/tls.h"
 #include "wal/replay.h"
 
@@ -105,9 +108,7 @@ class StartCheck {
   std::string describe_running_member() {
     if (settings_.force_new_cluster)
       report_.problem("--force-new-cluster is set, so a restart would remove all other members; remove that setting");
-    env::NullMetrics metrics;
-    NullLogger quiet;
-    if (const auto identity = wal::read_metadata({files_, clock_, quiet, metrics}, settings_.wal_path()); identity.ok())
+    if (const auto identity = wal::read_metadata(quietly(), settings_.wal_path()); identity.ok())
       report_.note(fmt::format("identity={}/{}", identity->cluster_id.value, identity->node_id.value));
     report_.note("name=" + settings_.name);
     report_.note(fmt::format("quota={}", api::Quota(config_.quota_backend_bytes).limit_bytes()));
@@ -137,6 +138,9 @@ class StartCheck {
 
     for (const std::string& path : {config_.audit_log, config_.audit_key_log})
       if (!path.empty()) report_.expect(check_writable(path));
+    if (const std::string& path = config_.founded_file; !path.empty() && access(path.c_str(), F_OK) != 0)
+      if (const absl::Status status = check_writable(path); !status.ok())
+        report_.warning(fmt::format("the member can't create --founded-file: {}", message(status)));
     for (const std::string& output : config_.log_outputs)
       if (output != "default" && output != "stderr" && output != "stdout" && output != "systemd/journal")
         report_.expect(check_writable(output));
@@ -249,7 +253,18 @@ class StartCheck {
       const absl::Status status = text.ok() ? cluster::parse_members_file(*text).status() : text.status();
       if (!status.ok()) report_.problem(fmt::format("--members-file can't be used: {}", message(status)));
     }
-    const auto directory = datadir::inspect_data_directory(files_, settings_);
+    if (const std::string missing = startup::find_missing_data_volume(files_, settings_); !missing.empty()) {
+      report_.problem("a start would wait, because " + missing);
+      return "";
+    }
+    if (settings_.force_new_cluster && !check_forced_start()) return "";
+    net::SystemNameResolver names;
+    const absl::StatusOr<startup::StartPlan> plan = startup::plan_start(quietly(), names, settings_);
+    if (!expect_access(plan.status(), settings_.data_dir)) return "";
+    if (!plan->unusable.ok()) return check_replacement(plan->unusable);
+    if (plan->discards_restore) report_.warning("a start would delete what an interrupted restore has left");
+    const auto directory =
+        plan->discards_restore ? datadir::DataDirectory() : datadir::inspect_data_directory(files_, settings_);
     if (backend::is_corruption(directory.status())) return check_restart();  // the database is missing
     if (!expect_access(directory.status(), settings_.data_dir)) return "";
     if (directory->has_log) return check_restart();
@@ -265,13 +280,60 @@ class StartCheck {
     return settings_.is_auto() ? check_auto_start(cluster::MemberStatus::State::empty, {}) : check_first_start();
   }
 
+  wal::WalEnvironment quietly() { return {files_, clock_, quiet_, unexported_metrics_}; }
+
+  peer::TransportSettings transport_settings(const settings::PeerDialling& dialling) {
+    return settings::transport_settings(
+        config_, settings_, peer_tls_.auto_tls ? config::TlsFiles{.auto_tls = true} : peer_tls_, dialling, quiet_);
+  }
+
+  // Runs a workflow that uses executor_, and returns its result.
+  template <class T>
+  T finish(env::Async<T> work) {
+    std::promise<T> result;
+    executor_.post(
+        [&] { workflow_.start(env::deliver(std::move(work), [&](T value) { result.set_value(std::move(value)); })); });
+    T value = result.get_future().get();
+    std::promise<void> idle;  // the task may still use `result`
+    executor_.post([&idle] { idle.set_value(); });
+    idle.get_future().wait();
+    return value;
+  }
+
+  // Clears the flag in settings_ if startup would ignore it.
+  bool check_forced_start() {
+    const peer::TransportSettings transport =
+        transport_settings({.local_address = config::find_local_address(config_, quiet_)});
+    peer::RemoteCalls remote(io_.at(0), transport);
+    const absl::StatusOr<std::string> reason =
+        finish(startup::find_reason_not_to_force({executor_, remote, quietly(), settings_}));
+    if (!expect_access(reason.status(), settings_.data_dir)) return false;
+    settings_.force_new_cluster = reason->empty();
+    if (!reason->empty()) report_.warning("--force-new-cluster would be ignored, because " + *reason);
+    return true;
+  }
+
+  // For a member that would bootstrap its cluster.
+  void check_founding_records() {
+    os::SystemRandom random;
+    const auto store = config_.restore_url().empty()
+                           ? nullptr
+                           : settings::open_for_check(config_.restore_url(), /*writes=*/false,
+                                                      {.files = files_, .clock = clock_, .random = random})
+                                 .value_or(nullptr);
+    std::optional<member::RestoreSource> restore;
+    if (store != nullptr && !config_.restore_from_backup.empty())
+      restore.emplace(member::RestoreSource{*store, {}, config_.restore_from_backup});
+    const absl::Status objection =
+        member::check_may_bootstrap({files_, settings_, store.get(), restore ? &*restore : nullptr});
+    if (!objection.ok()) report_.problem(fmt::format("a start would wait, because {}", message(objection)));
+  }
+
   std::string check_replacement(const absl::Status& unusable) {
     report_.warning(
         fmt::format("the data would be set aside once the cluster has added this member again: {}", message(unusable)));
     report_.begin("cluster");
-    env::NullMetrics metrics;
-    NullLogger quiet;
-    const auto identity = datadir::read_cluster_identity({files_, clock_, quiet, metrics}, settings_);
+    const auto identity = datadir::read_cluster_identity(quietly(), settings_);
     if (!identity.ok()) report_.problem(std::string(message(identity.status())));
     return check_auto_start(cluster::MemberStatus::State::unusable, identity.value_or(datadir::ClusterIdentity()));
   }
@@ -280,10 +342,8 @@ class StartCheck {
   std::string check_auto_start(cluster::MemberStatus::State state, const datadir::ClusterIdentity& owner) {
     net::SystemNameResolver names;
     if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_bootstrap(names, settings_))) return "";
-    NullLogger quiet;
-    const settings::PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
-    const peer::TransportSettings transport = settings::transport_settings(
-        config_, settings_, peer_tls_.auto_tls ? config::TlsFiles{.auto_tls = true} : peer_tls_, dialling, quiet);
+    const peer::TransportSettings transport =
+        transport_settings({.local_address = config::find_local_address(config_, report_)});
     peer::RemoteCalls remote(io_.at(0), transport);
     membership::InitialCluster others = settings_.initial_cluster;
     others.erase(settings_.name);
@@ -303,6 +363,7 @@ class StartCheck {
     const bool is_running =
         std::ranges::any_of(statuses, [](const auto& each) { return each.second.ok() && each.second->is_running(); });
     if (is_running && !prospect.is_own_cluster) report_.problem(prospect.waits_for);
+    if (!is_running && state == cluster::MemberStatus::State::empty) check_founding_records();
     if (prospect.origin)
       return fmt::format("bootstrap a cluster of {}", membership::to_string(settings_.initial_cluster));
     return fmt::format("wait to bootstrap or join a cluster. Currently, {}", prospect.waits_for);
@@ -315,17 +376,11 @@ class StartCheck {
                                      [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     absl::Status unusable = datadir::check_markers(files_, settings_);
-    NullLogger quiet;
-    const absl::Status copy = startup::check_for_copy({files_, clock_, quiet, metrics}, settings_).status();
-    if (datadir::needs_new_id(copy))
-      unusable.Update(copy);
-    else if (!expect_access(copy, settings_.data_dir))
-      return "";
     const absl::Status& log = data->log.ok() ? data->both : data->log;
     const bool tries_log_repair =
         startup::is_repairable(log) && !backend::is_corruption(log) && !data->is_etcd && !data->is_in_use;
     absl::StatusOr<std::string> log_repair;
-    if (tries_log_repair) log_repair = startup::predict_log_repair({files_, clock_, quiet, metrics}, settings_);
+    if (tries_log_repair) log_repair = startup::predict_log_repair(quietly(), settings_);
     for (const absl::Status& status : {data->log, data->both})
       if (settings_.is_auto() && !log_repair.ok() && datadir::needs_new_id(status) && !backend::is_corruption(status))
         unusable.Update(status);
@@ -375,9 +430,7 @@ class StartCheck {
   }
 
   bool has_others() {
-    env::NullMetrics metrics;
-    NullLogger quiet;
-    const auto sources = startup::read_local_data({files_, clock_, quiet, metrics}, settings_);
+    const auto sources = startup::read_local_data(quietly(), settings_);
     return sources.ok() && !sources->peer_urls.empty();
   }
 
@@ -420,25 +473,27 @@ class StartCheck {
   std::string check_first_start() {
     if (!config_.discovery.endpoints.empty())
       return "register with the discovery service, which wasn't contacted, and wait there for the other members";
-    NullLogger quiet;  // it is normal that the other members of a new cluster don't respond yet
     net::SystemNameResolver names;
     settings::PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
     if (!config_.discovery.srv_domain.empty() &&
-        !report_.expect(settings::find_initial_cluster_by_dns(config_, names, quiet, settings_, dialling.tls_name)))
+        !report_.expect(settings::find_initial_cluster_by_dns(config_, names, quiet_, settings_, dialling.tls_name)))
       return "";
-    const peer::TransportSettings transport = settings::transport_settings(
-        config_, settings_, peer_tls_.auto_tls ? config::TlsFiles{.auto_tls = true} : peer_tls_, dialling, quiet);
+    const peer::TransportSettings transport = transport_settings(dialling);
     peer::RemoteCalls remote(io_.at(0), transport);
-    os::ThreadExecutor executor("check", clock_);
-    startup::ClusterFinder finder(
-        {.executor = executor, .remote = &remote, .names = names, .discovery = nullptr, .log = quiet}, settings_);
-    std::promise<absl::StatusOr<cluster::ClusterOrigin>> found;
-    env::Workflow search;
-    executor.post(
-        [&] { search.start(env::deliver(finder.find(), [&](auto origin) { found.set_value(std::move(origin)); })); });
-    const auto origin = found.get_future().get();
+    // It is normal that the other members of a new cluster don't respond yet.
+    startup::ClusterFinder finder({.executor = executor_,
+                                   .remote = &remote,
+                                   .names = names,
+                                   .discovery = nullptr,
+                                   .log = quiet_,
+                                   .check_may_bootstrap =
+                                       [this] {
+                                         check_founding_records();
+                                         return absl::OkStatus();
+                                       }},
+                                  settings_);
+    const startup::ClusterFinder::Result origin = finish(finder.find());
     io_.stop();
-    executor.stop();
     if (!report_.expect(origin.status())) {
       // Shows why members didn't respond.
       PeerCheckTask peers{.members =
@@ -464,6 +519,10 @@ class StartCheck {
   cluster::MemberConfig settings_;
   os::SystemClock clock_;
   os::PosixFileSystem files_;
+  NullLogger quiet_;
+  env::NullMetrics unexported_metrics_;
+  env::Workflow workflow_;
+  os::ThreadExecutor executor_{"check", clock_};
   net::IoPool io_{clock_, 1};
   std::vector<std::unique_ptr<net::Listener>> listeners_;
 };

@@ -71,6 +71,7 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.initial_cluster_state = state == config::ClusterState::automatic  ? cluster::ClusterState::automatic
                                  : state == config::ClusterState::existing ? cluster::ClusterState::existing
                                                                            : cluster::ClusterState::fresh;
+  member.founded_file = config.founded_file;
   if (!config.members_file.empty()) {
     member.read_members_file = [path = config.members_file] {
       constexpr uint64_t kBytesMax = 64 << 10;

@@ -299,6 +299,16 @@ absl::StatusOr<std::unique_ptr<env::File>> open_restored(env::FileSystem& files,
   return std::make_unique<PatchedFile>(std::move(segment), std::move(patch));
 }
 
+absl::StatusOr<bool> has_whole_last_batch(env::FileSystem& files, const std::string& directory) {
+  NullLogger quiet;
+  ASSIGN_OR_RETURN(const std::vector<SegmentName> names, list_segments(files, quiet, directory));
+  ASSIGN_OR_RETURN(const auto tail, files.open(directory + "/" + names.back().text(), env::OpenMode::read));
+  ASSIGN_OR_RETURN(const std::vector<Slot> slots, read_slots(*tail));
+  if (slots.empty()) return true;
+  ASSIGN_OR_RETURN(const std::optional<Patch> patch, find_patch(*tail, slots.front()));
+  return patch.has_value();
+}
+
 absl::StatusOr<std::optional<Witness>> find_witness(env::FileSystem& files, const std::string& directory,
                                                     const std::string& witness_path) {
   ASSIGN_OR_RETURN(std::optional<Witness> stored, read_witness(files, witness_path));

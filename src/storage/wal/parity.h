@@ -57,6 +57,8 @@ absl::StatusOr<bool> restore_sectors(env::File& segment);
 // Opens a segment for reading. It reads as it would after restore_sectors().
 absl::StatusOr<std::unique_ptr<env::File>> open_restored(env::FileSystem& files, const std::string& path);
 
+// False if the last segment has a slot for a batch that is incomplete, and can't be restored.
+absl::StatusOr<bool> has_whole_last_batch(env::FileSystem& files, const std::string& directory);
 // Returns the furthest sync point of the last segment's slots and of the file `witness_path`, which may be empty.
 absl::StatusOr<std::optional<Witness>> find_witness(env::FileSystem& files, const std::string& directory,
                                                     const std::string& witness_path);

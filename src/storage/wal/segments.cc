@@ -35,7 +35,8 @@ absl::StatusOr<std::vector<SegmentName>> list_segments(env::FileSystem& files, L
   for (const std::string& name : *names) {
     if (const auto segment = parse_segment_name(name)) {
       segments.push_back(*segment);
-    } else if (!name.ends_with(".tmp") && !name.ends_with(kReplacedSuffix) && name != "lost+found") {
+    } else if (!name.ends_with(".tmp") && !name.ends_with(kReplacedSuffix) && name != "lost+found" &&
+               name != kDataVolumeFile) {
       logger.warn("ignored file in WAL directory", {{"path", name}});
     }
   }

@@ -39,6 +39,8 @@ absl::StatusOr<std::vector<SegmentName>> list_segments(env::FileSystem& files, L
 // Wal::rewrite() appends this to the names of the old segments. They may still have the only copy of an entry, until
 // the database is known to be intact.
 inline constexpr std::string_view kReplacedSuffix = ".replaced";
+// Not a segment, but at home in a separate WAL directory (startup/start_plan.h).
+inline constexpr std::string_view kDataVolumeFile = "data-volume";
 // Returns those segments in order, without the suffix. After an error, the result is empty.
 std::vector<SegmentName> list_replaced_segments(env::FileSystem& files, const std::string& directory);
 // Drops the segments before the last gap in the sequence. They aren't needed: a power failure can bring back some of

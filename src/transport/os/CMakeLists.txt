@@ -1,6 +1,6 @@
 holdfast_library(os
-  SOURCES allocator.cc code_segments.cc crash_report.cc default_host.cc file_owners.cc journal.cc log_file.cc mounts.cc
-          posix_file_system.cc posix_host_files.cc
+  SOURCES allocator.cc code_segments.cc crash_report.cc default_host.cc file_owners.cc hang_watch.cc journal.cc log_file.cc
+          mounts.cc posix_file_system.cc posix_host_files.cc
           profile.cc prometheus_metrics.cc resources.cc storage_check.cc system.cc thread_executor.cc unix_groups.cc
           zap_logger.cc
   DEPENDS base env limits

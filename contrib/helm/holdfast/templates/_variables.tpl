@@ -8,6 +8,7 @@
 - {name: ETCD_DATA_DIR, value: {{ print "/var/lib/etcd/" .Values.persistence.dataDirectory | clean }}}
 - {name: ETCD_INITIAL_CLUSTER_STATE, value: auto}
 - {name: ETCD_MEMBERS_FILE, value: /etc/holdfast/members/members}
+- {name: ETCD_FOUNDED_FILE, value: /etc/holdfast/members/founded}
 - {name: ETCD_PREFIX_QUOTAS_FILE, value: /etc/holdfast/members/prefix-quotas}
 - {name: ETCD_INITIAL_CLUSTER_TOKEN, value: {{ .Values.initialClusterToken | default (print .Release.Namespace "/" $name) | quote }}}
 - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "{{ $peerScheme }}://$(ETCD_NAME).{{ $domain }}:2380"}

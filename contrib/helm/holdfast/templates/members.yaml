@@ -1,6 +1,8 @@
 {{- $name := include "holdfast.fullname" . }}
 {{- $replicas := int .Values.replicaCount }}
-{{- $before := dig "data" "count" "0" (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) | int }}
+{{- $live := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members") }}
+{{- $before := dig "data" "count" "0" $live | int }}
+{{- $ready := dig "status" "readyReplicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
 {{- $count := int .Values.memberCount | default $replicas | default $before | default 1 | int }}
 {{- if and (gt $replicas 0) (gt $count $replicas) }}
 {{- fail "memberCount must not be higher than replicaCount" }}
@@ -17,6 +19,9 @@ metadata:
   {{- include "holdfast.metadata" (list . dict) }}
 data:
   count: {{ quote $count }}
+  {{- if and .Values.persistence.enabled (or $ready (dig "data" "founded" "" $live)) }}
+  founded: "true"  # pods without data then wait, instead of bootstrapping an empty cluster
+  {{- end }}
   prefix-quotas: {{ .Values.prefixQuotas | default "" | quote }}
   members: |
     {{- range until $count }}
