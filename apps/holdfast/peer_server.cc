@@ -10,8 +10,11 @@
 
 namespace holdfast::app {
 
-static peer::TransportSettings with_loader(peer::TransportSettings settings, const settings::LoadedTls& loaded) {
-  loaded.attach(settings.tls);
+static peer::TransportSettings with_credentials(peer::TransportSettings settings, const PeerServer::Parts& parts) {
+  constexpr size_t kSecretBytes = 32;
+  parts.loaded_tls.attach(settings.tls);
+  settings.secret.resize(kSecretBytes);
+  parts.secrets.fill(settings.secret.data(), kSecretBytes);
   return settings;
 }
 
@@ -23,7 +26,7 @@ PeerServer::PeerServer(const config::ServerConfig& config, const cluster::Member
       parts_(parts),
       io_(parts.clock, 1, "peer"),
       transfers_("transfer", parts.clock),
-      settings_(with_loader(settings::transport_settings(config, member, tls_, dialling, parts.log), parts.loaded_tls)),
+      settings_(with_credentials(settings::transport_settings(config, member, tls_, dialling, parts.log), parts)),
       remote_(io_.at(0), settings_),
       transport_({.thread = io_.at(0),
                   .background = transfers_,
@@ -31,8 +34,10 @@ PeerServer::PeerServer(const config::ServerConfig& config, const cluster::Member
                   .metrics = parts.metrics,
                   .log = parts.log},
                  settings_),
-      endpoints_(transport_, parts.log),
-      lease_forwarder_(io_.at(0), settings_, parts.lease_connections, parts.descriptors) {
+      gate_(io_.at(0), settings_, member),
+      endpoints_(transport_, parts.log, peer::kMessageBytesMax, &gate_),
+      lease_forwarder_(io_.at(0), settings_, parts.lease_connections, parts.descriptors),
+      waiting_endpoints_(settings::peer_http_settings(config), gate_, member.auditor) {
   std::vector<env::Executor*> helpers;
   helpers.reserve(parts.tls_helpers);
   for (size_t i = 0; i < parts.tls_helpers; ++i)
@@ -54,20 +59,22 @@ absl::Status PeerServer::bind() {
     RETURN_IF_ERROR(listeners_.back()->bind());
   }
   io_.start();
+  for (const auto& listener : listeners_)
+    listener->start_early(local_access_.guard(waiting_endpoints_.choose_protocol()));
   return absl::OkStatus();
 }
 
 void PeerServer::serve_while_waiting(startup::AutoFinder* finder, startup::DataRepair* repair) {
-  if (waiting_endpoints_) return waiting_endpoints_->use(finder, repair);
-  waiting_endpoints_.emplace(settings::peer_http_settings(config_), member_config_.auditor).use(finder, repair);
-  for (const auto& listener : listeners_)
-    listener->start_early(local_access_.guard(waiting_endpoints_->choose_protocol()));
+  if (repair != nullptr) gate_.use([repair] { return repair->status(); });
+  waiting_endpoints_.use(finder, repair);
+  for (const auto& listener : listeners_) listener->choose_again();
 }
 
 absl::Status PeerServer::serve(member::Member& member) {
   const consensus::MemberInfo& info = member.info();
   transport_.start({info.member_id(), info.cluster_id(), member_config_.advertise_peer_urls, member.incarnation()},
                    member);
+  gate_.use([&member] { return member.status(); });
   peer::add_lease_endpoints(endpoints_, member.leases());
   endpoints_.add(peer::kPromotePath,
                  peer::promote_endpoint(
@@ -100,6 +107,7 @@ void PeerServer::stop() {
   std::promise<void> stopped;
   transport_.stop([this, &stopped] {
     lease_forwarder_.stop();
+    gate_.stop();
     stopped.set_value();
   });
   stopped.get_future().wait();

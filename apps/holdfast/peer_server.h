@@ -29,6 +29,7 @@ class PeerServer {
   struct Parts {
     const env::Clock& clock;
     env::FileSystem& files;
+    env::SecretRandom& secrets;
     env::Metrics& metrics;
     Logger& log;
     limits::MemoryBudget& memory;      // of the peer ports
@@ -74,9 +75,10 @@ class PeerServer {
   const peer::TransportSettings settings_;
   peer::RemoteCalls remote_;
   peer::RaftTransport transport_;
+  peer::MemberGate gate_;
   peer::PeerEndpoints endpoints_;
   peer::LeaseForwarder lease_forwarder_;
-  std::optional<peer::WaitingEndpoints> waiting_endpoints_;
+  peer::WaitingEndpoints waiting_endpoints_;
   std::vector<net::ListenerOptions> ports_;
   settings::LocalAccess local_access_{config_.local_access_group, nullptr, nullptr};
   std::vector<std::unique_ptr<net::Listener>> listeners_;

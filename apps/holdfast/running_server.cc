@@ -306,6 +306,7 @@ absl::Status RunningServer::open_peer_server() {
   w.peers = std::make_unique<PeerServer>(config_, w.settings, *std::move(tls), w.dialling,
                                          PeerServer::Parts{.clock = clock_,
                                                            .files = w.files,
+                                                           .secrets = w.secrets,
                                                            .metrics = w.metrics,
                                                            .log = log_,
                                                            .memory = w.peer_memory,

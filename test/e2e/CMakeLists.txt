@@ -12,7 +12,7 @@ holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates cer
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
 holdfast_e2e_tests(abandoned_requests quotas tls_reload OPTIONS PARTS core threads)
-holdfast_e2e_tests(auto identity OPTIONS PARTS optimized coverage threads)
+holdfast_e2e_tests(auto identity peer_access OPTIONS PARTS optimized coverage threads)
 holdfast_e2e_tests(access compression footprint intended_differences learner scripts OPTIONS PARTS core)
 holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
 holdfast_e2e_tests(upgrade OPTIONS PARTS upgrade ENVIRONMENT HOLDFAST_PREVIOUS=${PROJECT_SOURCE_DIR}/build/previous/bin/holdfast)
@@ -23,7 +23,7 @@ holdfast_e2e_tests(undo OPTIONS PARTS core threads SELECT "not Slow")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
 # `make test-long`.
-holdfast_e2e_tests(released_data scrub wal_corruption OPTIONS PARTS optimized coverage)
+holdfast_e2e_tests(released_data safe_starts scrub wal_corruption OPTIONS PARTS optimized coverage)
 holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery doctor doctor_random
                    large_responses lease_scale load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
                    OPTIONS PARTS e2e)

@@ -7,6 +7,7 @@ import urllib.request
 
 import harness
 import rpc
+import stand_in
 from cluster_harness import Cluster, harness_wait
 from rpc import grpc
 
@@ -55,7 +56,7 @@ class WithoutQuorum(unittest.TestCase):
         cluster = Cluster(harness.HOLDFAST, flags=["--election-timeout=50000", "--strict-reconfig-check=false", f"--limit-client-memory={BUDGET}"])
         self.addCleanup(cluster.close)
         self.connect(cluster.start().members[0])
-        self.client.MemberAdd(peerURLs=["http://127.0.0.1:2"])
+        self.client.MemberAdd(peerURLs=[self.enterContext(stand_in.etcd_url())])
 
     def depose(self):
         """Sends a Raft message of a higher term in the name of the member that never started."""

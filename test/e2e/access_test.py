@@ -12,6 +12,7 @@ import urllib.request
 
 import harness
 import rpc
+import stand_in
 from authority import Authority
 from monitor_case import MonitorCase, ctl, enable_auth, encoded, post, put
 from proxy_harness import Proxy
@@ -180,11 +181,11 @@ class Routes(unittest.TestCase):
         for path in {route.path for route in ROUTES if route not in RPCS}:
             for name, port in ports.items():
                 route = next((route for route in ROUTES if route.path == path and name in route.ports), None)
-                for caller in CALLERS - self.channels.keys() if route and route.caller != "peer" else ["root"]:
+                for caller in CALLERS - self.channels.keys() if route and "peer" not in route.ports else ["root"]:
                     token = self.token_of(caller)
                     status, text = fetch(port, examples.get(path, path), **{"Authorization": token} if token else {})
                     self.assertEqual(text == b"404 page not found\n", route is None, (path, name, status))
-                    if route and route.caller != "peer":
+                    if route and "peer" not in route.ports:
                         self.assertIn(status, [200] if caller in ALLOWED[route.caller] else [401, 403], (path, name, caller))
 
     def test_a_role_does_not_outlast_a_password(self):
@@ -217,6 +218,7 @@ class Members(MonitorCase):
         audit = pathlib.Path(cluster.folder, "audit")
         donor.flags = [f"--audit-log={audit}"]
         cluster.start()
+        self.enterContext(stand_in.etcd_learner(donor))
         for member_id in donor.id(), 0, 12345:
             for kind in 0, 1, 2, 3, 5:
                 self.assertIn(b"only to the other members", request_repair(donor, member_id, kind)[1])

@@ -8,6 +8,7 @@ import urllib.error
 import urllib.request
 
 import harness
+import stand_in
 from cluster_harness import Cluster, harness_wait
 
 
@@ -73,9 +74,12 @@ class ThreeMembers(unittest.TestCase):
 class PeerPort(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.cluster = Cluster(*[harness.HOLDFAST] * 3).start()
+        cls.cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--max-learners=2"]).start()
         cls.addClassCleanup(cls.cluster.close)
         cls.port = cls.cluster.members[0].peer_port
+        # VER-01: the leader decides it after it has queried all members.
+        harness_wait(lambda: '"etcdcluster":"3.7.0"' in cls.cluster.members[0].version_json(), 30)
+        cls.enterClassContext(stand_in.etcd_learner(cls.cluster.members[0]))
 
     def ask(self, method, path, fields=None, body=None):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
@@ -100,10 +104,8 @@ class PeerPort(unittest.TestCase):
         response, body = self.ask("GET", "/members")
         self.assertEqual(response.status, 200)
         members = json.loads(body)
-        self.assertEqual([m["peerURLs"] for m in members], sorted([[m.peer_url] for m in self.cluster.members]))
-        # VER-01: the leader decides it after it has queried all members.
-        harness_wait(lambda: json.loads(self.ask("GET", "/version")[1])["etcdcluster"] == "3.7.0", 30,
-                     lambda: "the cluster's version stays " + self.ask("GET", "/version")[1])
+        self.assertEqual([m["peerURLs"] for m in members if not m.get("isLearner")], sorted([[m.peer_url] for m in self.cluster.members]))
+        self.assertEqual(json.loads(self.ask("GET", "/version")[1])["etcdcluster"], "3.7.0")
         self.assertEqual(self.ask("GET", "/downgrade/enabled")[1], "false")
         self.assertTrue(json.loads(self.ask("GET", "/raft/probing")[1])["OK"])
         response, body = self.ask("GET", "/members/hashkv", {"X-Etcd-Cluster-ID": self.cluster_id()}, '{"revision":0}')

@@ -84,6 +84,7 @@ class Identity(AutoCase):
         for member in original, survivor, lost, clone:
             member.kill()
         os.remove(marker)
+        survivor.bootstrap = ["--initial-cluster", survivor.cluster.initial_cluster().replace(original.peer_url, clone.peer_url)]
         survivor.start(), clone.start(f"--name={original.name}")
         self.assertEqual(survivor.wait_ready().get("key"), "value")
 

@@ -11,6 +11,7 @@ import urllib.request
 
 import harness
 import rpc
+import stand_in
 from cluster_harness import harness_wait
 from hostile_test import varint
 
@@ -242,6 +243,7 @@ class Limits(unittest.TestCase):
         harness_wait(lambda: self.server.etcdctl("put", "k", "v", check=False).returncode == 0, 60, self.server.log)
 
     def test_forged_raft_messages(self):
+        self.enterContext(stand_in.etcd_learner(self.server))
         vote_without_term, heartbeat = b"\x08\x05\x28\x7f", b"\x08\x08"
         for fields in vote_without_term, heartbeat + b"\x20\x7f\x40\x7f", heartbeat + b"\x20" + varint(2**64 - 1):
             self.assertEqual(self.post_to_raft(fields), 204)
@@ -251,6 +253,7 @@ class Limits(unittest.TestCase):
     def test_hashes_for_peers_share_their_runs(self):
         for n in range(100):
             self.client.Put(key=b"%d" % n, value=b"v" * MEGABYTE)
+        self.enterContext(stand_in.etcd_learner(self.server))
         sockets = [self.connect(self.server.peer_port) for _ in range(50)]
         for s in sockets:
             s.sendall(b"GET /members/hashkv HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")

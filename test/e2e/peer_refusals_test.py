@@ -6,6 +6,7 @@ import unittest
 import urllib.request
 
 import harness
+import stand_in
 
 # Encoded raftpb.Messages from member 2 to member 1, which is no member here.
 HEARTBEAT = bytes([0x08, 8, 0x10, 1, 0x18, 2, 0x20, 1])
@@ -74,6 +75,7 @@ class PeerRefusals(unittest.TestCase):
         server = harness.Server(binary)
         self.addCleanup(server.close)
         server.start()
+        self.enterContext(stand_in.etcd_learner(server))
         with urllib.request.urlopen(f"http://127.0.0.1:{server.peer_port}/members", timeout=20) as members:
             cluster = members.headers["X-Etcd-Cluster-ID"]
         member = f"{server.json('endpoint', 'status')[0]['Status']['header']['member_id']:x}"

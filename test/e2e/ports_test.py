@@ -13,6 +13,7 @@ import time
 import unittest
 
 import harness
+import stand_in
 from cluster_harness import harness_wait
 from proxy_harness import Proxy
 
@@ -206,6 +207,7 @@ class PeerPort(unittest.TestCase):
             server = harness.Server(binary)
             self.addCleanup(server.close)
             server.start()
+            self.enterContext(stand_in.etcd_learner(server))
             responses = {path: self.answer(server, path) for path in [*statuses, *ways]}
             self.assertEqual({path: responses[path].status for path in statuses}, statuses, binary)
             self.assertEqual({path: (responses[path].status, responses[path].getheader("Location")) for path in ways},

@@ -5,6 +5,7 @@ import urllib.request
 from clients_http1 import HEADERS, endless
 from defences import closes_for_memory, logs, sees
 from frame import TIMEOUT, hostile
+from stand_in import etcd_learner, remove
 
 POST = b"POST /raft HTTP/1.1\r\nHost: x\r\n"
 
@@ -30,7 +31,9 @@ def peer_chunk_extension(target):
     "A chunk extension that never ends, on the peer port."
     member, head = introduce(target)
     message = proposal(member, b"")
-    endless(target, head + b"Transfer-Encoding: chunked\r\n\r\n%x;" % len(message), b"x", b"\r\n" + message + b"\r\n0\r\n\r\n", peer=True)
+    with etcd_learner(target.server) as learner:
+        endless(target, head + b"Transfer-Encoding: chunked\r\n\r\n%x;" % len(message), b"x", b"\r\n" + message + b"\r\n0\r\n\r\n", peer=True)
+        remove(target.server, learner)
 
 
 @hostile(closes_for_memory("peer"), megabytes=1200)
@@ -80,4 +83,6 @@ def peer_invalid_proposals(target):
     version = b"\xa2\x51\x08\x0a\x06" + b"99.0.0" + b"\xa2\x06\x02\x08\x07"
     requests = list(proposals(target, raft_entry(0, b"\xff" * 10), raft_entry(0, b"\xa2\x06\x02\x08\x07"),
                               raft_entry(0, version), raft_entry(1, b"\xff" * 10), raft_entry(2, b"")))
-    target.connect(peer=True).flood(b"".join(requests))
+    with etcd_learner(target.server) as learner:
+        target.connect(peer=True).flood(b"".join(requests))
+        remove(target.server, learner)

@@ -28,6 +28,7 @@ http::HttpClientOptions client_options(const TransportSettings& settings, const 
   options.unix_path = address.unix_path;
   options.local_address = settings.local_address;
   options.host = address.host;
+  if (!settings.secret.empty()) options.fields.emplace_back(kProofField, keyed_hash(settings.secret, address.url));
   options.connect_timeout = settings.dial_timeout;
   options.write_timeout = settings.write_timeout;
   options.max_body_bytes = response_bytes_max;

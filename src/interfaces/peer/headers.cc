@@ -1,7 +1,12 @@
 #include "peer/headers.h"
 
+#include <openssl/hmac.h>
+#include <openssl/sha.h>
+
+#include <array>
 #include <charconv>
 
+#include "base/check.h"
 #include "base/log.h"
 #include "consensus/member_info.h"
 #include "fmt/format.h"
@@ -46,6 +51,14 @@ http::HttpFields introduction(const Identity& self) {
     fields.emplace_back("X-Peerurls", std::move(urls));
   }
   return fields;
+}
+
+std::string keyed_hash(std::string_view key, std::string_view text) {
+  std::array<unsigned char, SHA256_DIGEST_LENGTH> digest{};
+  const std::string own_key(key);  // OpenSSL takes a null pointer for "the previous key"
+  CHECK(HMAC(EVP_sha256(), own_key.data(), static_cast<int>(own_key.size()),
+             reinterpret_cast<const unsigned char*>(text.data()), text.size(), digest.data(), nullptr) != nullptr);
+  return fmt::format("{:02x}", fmt::join(digest, ""));
 }
 
 std::optional<uint64_t> parse_hex_id(std::string_view text) {

@@ -35,7 +35,9 @@ inline constexpr int kInsufficientStorage = 507;
 inline constexpr std::string_view kIncarnationField = "X-Holdfast-Incarnation";
 // Present in the stream requests of a voter.
 inline constexpr std::string_view kVoterField = "X-Holdfast-Voter";
-// The response to a process that cluster::IncarnationGate refuses.
+// Sent with every request: keyed_hash() of TransportSettings::secret and the URL. See MemberGate.
+inline constexpr std::string_view kProofField = "X-Holdfast-Proof";
+// The response to a process that cluster::IncarnationGate or MemberGate refuses. After a 403, etcd would exit.
 inline constexpr int kConflict = 409;
 inline constexpr std::string_view kDuplicateMember = "another process runs as this member";
 inline constexpr std::string_view kUnconfirmedMember = "this process hasn't responded at the member's stored peer URL";
@@ -55,6 +57,9 @@ cluster::Incarnation parse_incarnation(std::optional<std::string_view> field);
 // Returns X-Server-From, X-Server-Version, X-Min-Cluster-Version, X-Etcd-Cluster-Id, kIncarnationField and, if there are peer URLs,
 // X-Peerurls.
 http::HttpFields introduction(const Identity& self);
+
+// Returns HMAC-SHA256, in hexadecimal.
+std::string keyed_hash(std::string_view key, std::string_view text);
 
 // Accepts hexadecimal digits in either case, with or without leading zeros.
 std::optional<uint64_t> parse_hex_id(std::string_view text);

@@ -1,6 +1,7 @@
 #include "peer/peer_endpoints.h"
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 #include <memory>
 #include <utility>
@@ -82,11 +83,13 @@ constexpr std::string_view kJson = "application/json";
 constexpr env::Duration kDowngradeResponseMax = std::chrono::milliseconds(500);
 }  // namespace
 
-PeerEndpoints::PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max)
-    : transport_(transport), log_(log), raft_(transport, posted_bytes_max) {
-  const auto raft = [this](http::HttpExchangeRef exchange) { raft_.handle(std::move(exchange)); };
-  for (const char* path : {"/raft", "/raft/probing", "/raft/snapshot"}) add(path, raft);
-  add(std::string(kStreamPrefix), raft);
+PeerEndpoints::PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max, MemberGate* gate)
+    : transport_(transport), log_(log), gate_(gate), raft_(transport, posted_bytes_max, gate) {
+  // These ask the gate themselves, after the checks that tell a removed member or another cluster what it is.
+  for (const std::string_view path :
+       std::array<std::string_view, 4>{"/raft", "/raft/probing", "/raft/snapshot", kStreamPrefix})
+    handlers_[std::string(path)] = [this](http::HttpExchangeRef exchange) { raft_.handle(std::move(exchange)); };
+  if (gate != nullptr) add(kProofsPath, [gate](const http::HttpExchangeRef& e) { gate->serve_proofs(e); });
   add("/members", [this](const http::HttpExchangeRef& e) { serve_members(e); });
   add("/version", [this](const http::HttpExchangeRef& e) { serve_version(e); });
   add("/downgrade/enabled", [this](http::HttpExchangeRef e) { serve_downgrade_enabled(std::move(e)); });
@@ -96,7 +99,12 @@ PeerEndpoints::PeerEndpoints(RaftTransport& transport, Logger& log, size_t poste
 void PeerEndpoints::use(const Parts& parts) { parts_.emplace(parts); }
 
 void PeerEndpoints::add(std::string path, Handler handler) {
-  CHECK(api::find_route(api::kPeerPort, path) != nullptr, "{} has no row in api/routes.h", path);
+  const api::Route* const route = api::find_route(api::kPeerPort, path);
+  CHECK(route != nullptr, "{} has no row in api/routes.h", path);
+  if (gate_ != nullptr && route->allowed == api::Allowed::member)
+    handler = [this, guarded = std::move(handler)](const http::HttpExchangeRef& exchange) {
+      gate_->admit(exchange, [&guarded, exchange] { guarded(exchange); });
+    };
   handlers_[std::move(path)] = std::move(handler);
 }
 
@@ -267,17 +275,20 @@ void serve_repair(auto& source, api::Auditor* auditor, const http::HttpExchangeR
 
 net::ChooseProtocol WaitingEndpoints::choose_protocol() {
   return [this](net::Connection& connection, std::string_view begin) -> std::optional<std::unique_ptr<net::Protocol>> {
-    if (!begin.starts_with(fmt::format("GET {} ", kStatusPath)) &&
-        !begin.starts_with(fmt::format("POST {} ", kRepairPath)) &&
-        !begin.starts_with(fmt::format("GET {}", kStreamPrefix)))
+    const bool is_for_waiting = begin.starts_with(fmt::format("GET {} ", kStatusPath)) ||
+                                begin.starts_with(fmt::format("POST {} ", kRepairPath)) ||
+                                begin.starts_with(fmt::format("GET {}", kStreamPrefix));
+    if (is_for_waiting ? finder_ == nullptr && repair_ == nullptr
+                       : !begin.starts_with(fmt::format("POST {} ", kProofsPath)))
       return std::nullopt;
     return std::make_unique<http::Http1Session>(connection, *this, options_);
   };
 }
 
 void WaitingEndpoints::handle(http::HttpExchangeRef exchange) {
+  if (exchange->request().path() == kProofsPath) return gate_.serve_proofs(exchange);
   if (startup::DataRepair* repair = repair_; repair != nullptr && exchange->request().path() == kRepairPath)
-    return serve_repair(*repair, auditor_, exchange);
+    return gate_.admit(exchange, [this, repair, exchange] { serve_repair(*repair, auditor_, exchange); });
   startup::AutoFinder* const finder = finder_;
   if (const auto urls = membership::parse_urls(peer_urls_of(exchange->request())); urls.ok() && finder != nullptr)
     finder->on_call_from(*urls);

@@ -48,7 +48,9 @@ class PeerEndpoints final : public http::HttpHandler {
  public:
   using Handler = std::function<void(http::HttpExchangeRef)>;
   // `posted_bytes_max` limits the total size of the raft messages that are being received by HTTP POST at one time.
-  PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max = kMessageBytesMax);
+  // `gate` guards the routes for api::Allowed::member. If it is null, every sender counts as a member.
+  PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max = kMessageBytesMax,
+                MemberGate* gate = nullptr);
 
   struct Parts {
     const consensus::MemberInfo& member;
@@ -74,6 +76,7 @@ class PeerEndpoints final : public http::HttpHandler {
 
   RaftTransport& transport_;
   Logger& log_;
+  MemberGate* const gate_;
   RaftEndpoints raft_;
   std::map<std::string, Handler, std::less<>> handlers_;
   std::optional<Parts> parts_;
@@ -100,13 +103,14 @@ inline constexpr const char* kStatusPath = "/holdfast/status";
 // Returns the handler for PeerEndpoints::add(kStatusPath, ...), which responds with the result of `status` as JSON.
 PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> status);
 
-// WaitingEndpoints serves the peer port before the member runs. While startup::AutoFinder looks for a cluster, it serves
+// WaitingEndpoints serves the peer port before the member runs. It always serves kProofsPath. While startup::AutoFinder looks for a cluster, it serves
 // kStatusPath, and tells the finder when a running member sends a request, because that proves that a cluster exists.
 // While startup::DataRepair runs, it serves kRepairPath. Thread-safe.
 class WaitingEndpoints final : public http::HttpHandler {
  public:
   // `auditor` may be null.
-  WaitingEndpoints(http::HttpOptions options, api::Auditor* auditor) : options_(options), auditor_(auditor) {
+  WaitingEndpoints(http::HttpOptions options, MemberGate& gate, api::Auditor* auditor)
+      : options_(options), gate_(gate), auditor_(auditor) {
     options_.keep_alive = false;  // the next request may be for the member
   }
   // Both may be null, and must outlive the listeners.
@@ -114,7 +118,7 @@ class WaitingEndpoints final : public http::HttpHandler {
     finder_ = finder;
     repair_ = repair;
   }
-  // Returns the callback for Listener::start_early(). It accepts status, repair and raft stream requests; the last get
+  // Returns the callback for Listener::start_early(). After use(), it also accepts status, repair and raft stream requests; the last get
   // a 503. Other connections wait until the member has started.
   net::ChooseProtocol choose_protocol();
 
@@ -124,6 +128,7 @@ class WaitingEndpoints final : public http::HttpHandler {
   std::atomic<startup::AutoFinder*> finder_ = nullptr;
   std::atomic<startup::DataRepair*> repair_ = nullptr;
   http::HttpOptions options_;
+  MemberGate& gate_;
   api::Auditor* const auditor_;
 };
 

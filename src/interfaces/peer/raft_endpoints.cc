@@ -17,6 +17,7 @@ namespace {
 constexpr std::string_view kMessagePath = "/raft";
 constexpr std::string_view kSnapshotPath = "/raft/snapshot";
 constexpr std::string_view kProbingPath = "/raft/probing";
+constexpr size_t kWaitingBytesMax = 64 << 10;  // of a message that may wait for the gate
 
 // Rejects a message for another member. Like etcd, it closes the connection in the middle of the chunked body
 // and gives no reason: a sender that interprets the response could conclude that it was removed.
@@ -35,7 +36,7 @@ void RaftEndpoints::handle(http::HttpExchangeRef exchange) {
     return;
   }
   if (path == kProbingPath) return serve_probing(*exchange);
-  if (path.starts_with(kStreamPrefix)) return serve_stream(std::move(exchange), path);
+  if (path.starts_with(kStreamPrefix)) return serve_stream(exchange, path);
   const TransportEnvironment& environment = transport_.environment();
   if (path == kSnapshotPath) {
     // Only a request without a body gets here: receive() handles the others.
@@ -81,12 +82,18 @@ std::unique_ptr<http::HttpBodySink> RaftEndpoints::receive(const http::HttpExcha
     void on_end() override {}
     void on_abort() override {}
   };
-  if (!admit(*exchange)) {
+  if (!admit(*exchange) || (snapshot && gate_ != nullptr && !gate_->admit_now(*exchange))) {
     if (snapshot) SnapshotReceiveSeries(environment.metrics, "UNKNOWN_SNAPSHOT_SENDER").failures.increment();
     return std::make_unique<Nothing>();
   }
-  if (snapshot) return snapshots_.receive(exchange);
-  return std::make_unique<Post>(*this, exchange);
+  if (!snapshot) return std::make_unique<Post>(*this, exchange);
+  remember_sender(exchange->request());
+  return snapshots_.receive(exchange);
+}
+
+// The local log may not have the entry that added it yet.
+void RaftEndpoints::remember_sender(const http::HttpRequest& request) {
+  if (const auto sender = introduced(request)) transport_.add_remote_now(sender->from, sender->peer_urls);
 }
 
 bool RaftEndpoints::admit(http::HttpExchange& exchange) {
@@ -95,7 +102,6 @@ bool RaftEndpoints::admit(http::HttpExchange& exchange) {
     reply_error(exchange, environment.self, 412, *why);
     return false;
   }
-  if (const auto sender = introduced(exchange.request())) transport_.add_remote_now(sender->from, sender->peer_urls);
   Peer* const peer =
       transport_.find(MemberId(parse_hex_id(exchange.request().field("X-Server-From").value_or("")).value_or(0)));
   return peer == nullptr || peer->admit(exchange);
@@ -117,15 +123,26 @@ void RaftEndpoints::serve_message(const http::HttpExchangeRef& exchange, std::st
     if (!environment.member.is_removed(message->from)) return reply_processing_error(*exchange, environment.self);
     return reply_error(*exchange, environment.self, 403, *why);  // RAFT-21
   }
+  // A member that was rolled back to when it was the only voter can't verify the others, but must stop serving.
+  using enum raft::MessageType;
+  if (const raft::MessageType type = message->type; (type == heartbeat || type == vote || type == pre_vote) &&
+                                                    gate_ != nullptr && transport_.find(message->from) == nullptr &&
+                                                    !gate_->knows(exchange->request()))
+    environment.member.report_unknown_peer(message->from, /*leads=*/type == heartbeat);
   std::vector<raft::Message> messages;
   messages.push_back(*std::move(message));
-  // Respond after raft has processed the message: a sender has at most four posts in progress.
-  environment.member.receive(std::move(messages), [exchange, self = &environment.self] {
-    exchange->executor().post([exchange, self] { exchange->respond(204, {cluster_field(*self)}, ""); });
-  });
+  Task deliver = [this, exchange, messages = std::move(messages)]() mutable {
+    remember_sender(exchange->request());
+    // Respond after raft has processed the message: a sender has at most four posts in progress.
+    transport_.environment().member.receive(std::move(messages), [exchange, self = &transport_.environment().self] {
+      exchange->executor().post([exchange, self] { exchange->respond(204, {cluster_field(*self)}, ""); });
+    });
+  };
+  if (gate_ != nullptr && body.size() <= kWaitingBytesMax) return gate_->admit(exchange, std::move(deliver));
+  if (gate_ == nullptr || gate_->admit_now(*exchange)) deliver();
 }
 
-void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_view path) {
+void RaftEndpoints::serve_stream(const http::HttpExchangeRef& exchange, std::string_view path) {
   const TransportEnvironment& environment = transport_.environment();
   const Identity& self = environment.self;
   if (!http::HttpReply(exchange, {}).require_method("GET")) return;
@@ -152,9 +169,11 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
   const std::string_view to = exchange->request().field("X-Raft-To").value_or("");
   if (!peer) {
     if (to == hex_id(self.member.value) && exchange->request().field(kVoterField))
-      environment.member.report_unknown_peer(from);
+      environment.member.report_unknown_peer(from, /*leads=*/false);
     // The sender belongs to another cluster and has the same id, or it has joined and the local log lags behind.
-    if (const auto urls = peer_urls_of(exchange->request()); !urls.empty()) transport_.add_remote_now(from, urls);
+    if (const auto urls = peer_urls_of(exchange->request());
+        !urls.empty() && (gate_ == nullptr || gate_->knows(exchange->request())))
+      transport_.add_remote_now(from, urls);
     environment.log.warn(
         "failed to find remote peer in cluster",
         {{"local-member-id", self.member}, {"remote-peer-id-from", from}, {"cluster-id", self.cluster}});
@@ -168,8 +187,11 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
     return reply_error(*exchange, self, 412, "to field mismatch", version);
   }
   if (!peer->admit(*exchange)) return;
-  peer->attach(path_prefix == stream_path(StreamType::msgapp) ? StreamType::msgapp : StreamType::message,
-               std::move(exchange));
+  const StreamType type = path_prefix == stream_path(StreamType::msgapp) ? StreamType::msgapp : StreamType::message;
+  Task attach = [this, exchange, from, type] {
+    if (Peer* const current = transport_.find(from)) current->attach(type, exchange);
+  };
+  gate_ == nullptr ? attach() : gate_->admit(exchange, std::move(attach));
 }
 
 void RaftEndpoints::serve_probing(http::HttpExchange& exchange) {

@@ -30,6 +30,7 @@ struct TransportSettings {
   // For peers with https URLs. If server_name is empty, each peer's certificate must match the host name in its URL.
   tls::TlsClientOptions tls;
   std::string local_address;  // source address of connections; empty: the system's choice
+  std::string secret;         // random bytes of this process, for MemberGate; empty: it sends no proofs
   std::string snap_dir;       // where incoming snapshots are written
   limits::Limit received_snapshots = limits::Limits().received_snapshots;  // total bytes of snapshots being received
   uint64_t memory_bytes = UINT64_MAX;  // of the process, which limits the queues; see scale_to_memory()

@@ -123,10 +123,13 @@ void GuardedNode::impose_fence(Fence fence) {
   step_down_if_fenced();
 }
 
-void GuardedNode::report_unknown_peer(MemberId id) {
+void GuardedNode::report_unknown_peer(MemberId id, bool leads) {
   const auto pending = pending_learners_of_sole_voter();
   if (!pending || pending->contains(id) || id == last_removed_ || raft().tracker().progress.find(id) != nullptr) return;
-  rollback_.on_stranger(id, "dials it");
+  if (leads)
+    rollback_.reject_as_sole_voter({.type = raft::MessageType::heartbeat, .from = id});
+  else
+    rollback_.on_stranger(id, "contacts it");
   step_down_if_fenced();
 }
 

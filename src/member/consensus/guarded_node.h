@@ -76,7 +76,7 @@ class GuardedNode : private raft::RawNode {
   // Makes the member drop all messages, for a reason that a background job has found. Fence::none ends that,
   // except for Fence::other_history, which lasts until a restart.
   void impose_fence(Fence fence);
-  void report_unknown_peer(MemberId id);  // see PeerListener
+  void report_unknown_peer(MemberId id, bool leads);  // see PeerListener
   // A peer in `peer_term` knows that `entry` is committed. A member that has the entry but no leader commits it too,
   // adopts that term if it is higher, and returns true.
   bool report_committed(raft::EntryId entry, Term peer_term);

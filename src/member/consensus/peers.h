@@ -104,8 +104,8 @@ class PeerListener {
   // Reports that two processes run as the member `id`: the one at `address` was refused. If `id` is this member's own,
   // the peer at `address` has refused this process. May be called repeatedly.
   virtual void report_duplicate(MemberId id, std::string_view address) {}
-  // Reports that a voter of this cluster that isn't a peer has asked this one for a stream. May be called repeatedly.
-  virtual void report_unknown_peer(MemberId id) {}
+  // Reports that a voter of this cluster that isn't a peer has contacted this one, with a heartbeat if it `leads`. May be called repeatedly.
+  virtual void report_unknown_peer(MemberId id, bool leads) {}
   // Reports that a peer has rejected this member, because it was removed from the cluster (RAFT-07, RAFT-16). May be
   // called repeatedly.
   virtual void removed_by_peers() = 0;

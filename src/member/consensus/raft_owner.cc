@@ -325,8 +325,8 @@ void RaftOwner::report_committed(raft::EntryId entry, Term peer_term) {
   if (node_.report_committed(entry, peer_term)) schedule_ready();
 }
 
-void RaftOwner::report_unknown_peer(MemberId id) {
-  node_.report_unknown_peer(id);
+void RaftOwner::report_unknown_peer(MemberId id, bool leads) {
+  node_.report_unknown_peer(id, leads);
   schedule_ready();
 }
 

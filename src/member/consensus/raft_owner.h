@@ -118,7 +118,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void set_sole_voter_check(GuardedNode::SoleVoterCheck result);
   void request_read_index(uint64_t request_id) override;
   void impose_fence(Fence fence);  // see GuardedNode
-  void report_unknown_peer(MemberId id);
+  void report_unknown_peer(MemberId id, bool leads);
   void report_committed(raft::EntryId entry, Term peer_term);
   void report_unreachable(MemberId id);
   void report_snapshot(MemberId id, raft::SnapshotStatus status);

@@ -208,9 +208,9 @@ bool Member::is_removed(MemberId id) const { return parts_->shared.view.cluster(
 
 void Member::report_duplicate(MemberId id, std::string_view address) { parts_->jobs->duplicates.add(id, address); }
 
-void Member::report_unknown_peer(MemberId id) {
+void Member::report_unknown_peer(MemberId id, bool leads) {
   parts_->dependencies.executors.raft.post(
-      [raft = parts_->consensus.raft.get(), id] { raft->report_unknown_peer(id); });
+      [raft = parts_->consensus.raft.get(), id, leads] { raft->report_unknown_peer(id, leads); });
 }
 
 void Member::removed_by_peers() {

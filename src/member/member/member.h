@@ -131,7 +131,7 @@ class Member final : public consensus::PeerListener {
   void report_snapshot(MemberId id, raft::SnapshotStatus status) override;
   void report_snapshot_refused(MemberId id) override;
   void report_duplicate(MemberId id, std::string_view address) override;
-  void report_unknown_peer(MemberId id) override;
+  void report_unknown_peer(MemberId id, bool leads) override;
   void removed_by_peers() override;
   // For tests and simulations: the raft node. Read it on the raft executor only.
   const raft::RawNode& node() const;

@@ -27,7 +27,8 @@ enum class Allowed : uint8_t {
   monitor,      // the role auth::kMonitorRole
   backup,       // the role auth::kBackupRole
   root,
-  peer,  // whoever passes the TLS handshake of the peer port, whether auth is on or not
+  peer,    // whoever passes the TLS handshake of the peer port, whether auth is on or not
+  member,  // of those, only a process at a member's stored URL (peer::MemberGate)
 };
 
 // What the audit log records in addition to refusals.
@@ -145,19 +146,20 @@ inline constexpr Route kRoutes[] = {
     {"/proxy/health", kProxyPort, anyone},
     {"/proxy/metrics", kProxyPort, anyone},
 
-    {"/raft", kPeerPort, peer},
+    {"/raft", kPeerPort, member},
     {"/raft/probing", kPeerPort, peer},
-    {"/raft/snapshot", kPeerPort, peer},
-    {"/raft/stream/", kPeerPort, peer},
+    {"/raft/snapshot", kPeerPort, member},
+    {"/raft/stream/", kPeerPort, member},
     {"/version", kPeerPort, peer},
     {"/members", kPeerPort, peer},
-    {"/members/hashkv", kPeerPort, peer},
-    {"/members/promote/", kPeerPort, peer, Audit::change},
+    {"/members/hashkv", kPeerPort, member},
+    {"/members/promote/", kPeerPort, member, Audit::change},
     {"/downgrade/enabled", kPeerPort, peer},
-    {"/leases", kPeerPort, peer},
-    {"/leases/internal", kPeerPort, peer},
+    {"/leases", kPeerPort, member},
+    {"/leases/internal", kPeerPort, member},
+    {"/holdfast/proofs", kPeerPort, peer},
     {"/holdfast/status", kPeerPort, peer},
-    {"/holdfast/repair", kPeerPort, peer, Audit::action},
+    {"/holdfast/repair", kPeerPort, member, Audit::action},
 };
 
 }  // namespace route_table

@@ -338,7 +338,8 @@ void HttpClient::Session::send(Exchange& exchange) {
   const HttpClientRequest& request = exchange.request;
   output_ += fmt::format("{} {} HTTP/1.1\r\n", request.method, request.target);
   if (!find_field(request.fields, "host")) output_ += fmt::format("Host: {}\r\n", core_.options().host);
-  for (const auto& [name, value] : request.fields) output_ += fmt::format("{}: {}\r\n", name, value);
+  for (const HttpFields* fields : {&core_.options().fields, &std::as_const(request.fields)})
+    for (const auto& [name, value] : *fields) output_ += fmt::format("{}: {}\r\n", name, value);
   uploading_ = exchange.upload.has_value();
   paused_ = above_low_water_ = false;
   if (uploading_) {

@@ -23,6 +23,7 @@ struct HttpClientOptions {
   std::string unix_path;      // path of a unix socket, instead of address and port
   std::string local_address;  // source IP address; empty: the system's choice
   std::string host;           // "Host" field; empty: address:port
+  HttpFields fields;          // sent with every request
   std::optional<tls::TlsClientOptions> tls;
   env::Duration connect_timeout = std::chrono::seconds(5);
   bool accepts_stale_address = false;  // see net::DialTarget

@@ -122,9 +122,9 @@ TEST_F(RaftOwnerTest, ASoleVoterStopsLeadingWhileAnotherLeaderExists) {
   EXPECT_FALSE(leads_after(2, 25));
   EXPECT_TRUE(leads_after(0, 100));
   EXPECT_TRUE(leads_after(1000, 100)) << "a short burst";
-  for (const uint64_t id : {2, 2, 7, 8}) owner_->report_unknown_peer(MemberId(id));
+  for (const uint64_t id : {2, 2, 7, 8}) owner_->report_unknown_peer(MemberId(id), /*leads=*/false);
   EXPECT_TRUE(leads_after(0, 0));
-  owner_->report_unknown_peer(MemberId(7));
+  owner_->report_unknown_peer(MemberId(7), /*leads=*/false);
   EXPECT_FALSE(leads_after(0, 0));
   for (int i = 0; i < 40; ++i) EXPECT_FALSE(leads_after(1, 1));
   EXPECT_FALSE(leads_after(0, 1000));
