@@ -117,9 +117,20 @@ absl::StatusOr<std::string> read_block(env::File& segment, const Slot& slot, uin
   return block;
 }
 
+// What is unreadable becomes 0xff, which no interrupted write leaves.
+absl::Status append_rest_of_block(env::File& segment, Patch& patch) {
+  for (uint64_t at = 0; (at = patch.offset + patch.bytes.size()) % kBlockBytes != 0;) {
+    std::string rest(kSectorBytes - at % kSectorBytes, '\0');
+    const absl::Status status = segment.read_at(at, rest.data(), rest.size()).status();
+    if (!absl::IsDataLoss(status)) RETURN_IF_ERROR(status);
+    patch.bytes += status.ok() ? rest : std::string(rest.size(), '\xff');
+  }
+  return absl::OkStatus();
+}
+
 // The XOR of the parity and the batch is what the bad sectors lack. Each sector is tried with it. Returns nullopt
-// if the batch is incomplete and can't be restored.
-absl::StatusOr<std::optional<Patch>> find_patch(env::File& segment, const Slot& slot) {
+// if the batch is incomplete and can't be restored. `is_last`: no later batch has written a slot.
+absl::StatusOr<std::optional<Patch>> find_patch(env::File& segment, const Slot& slot, bool is_last) {
   ASSIGN_OR_RETURN(const uint64_t size, segment.size());
   if (slot.begin < kSlotsEnd || slot.begin % kBlockBytes != 0 || slot.begin >= slot.end ||
       slot.end > size + kBlockBytes)
@@ -158,6 +169,10 @@ absl::StatusOr<std::optional<Patch>> find_patch(env::File& segment, const Slot& 
       }
       patch.bytes += block;
       patch.bytes.replace(begin - patch.offset, window.size(), window);
+      // Later batches may follow, so only a block that is bad where the last batch ends is cleared.
+      const bool clears = is_last && end >= slot.end && changes.back() != 0;
+      patch.bytes.resize(std::min(slot.end, at + kBlockBytes) - patch.offset);
+      if (!clears) RETURN_IF_ERROR(append_rest_of_block(segment, patch));
       patch.bytes.resize(at + kBlockBytes - patch.offset);
       return patch;
     }
@@ -182,7 +197,8 @@ absl::StatusOr<bool> changes_valid_record(env::File& segment, const Patch& patch
 absl::StatusOr<Patch> find_patch(env::File& segment) {
   ASSIGN_OR_RETURN(const std::vector<Slot> slots, read_slots(segment));
   for (const Slot& slot : slots) {
-    ASSIGN_OR_RETURN(std::optional<Patch> patch, find_patch(segment, slot));
+    const bool is_last = &slot == &slots.front() && (slots.size() == 2 || slot.begin == kSlotsEnd);
+    ASSIGN_OR_RETURN(std::optional<Patch> patch, find_patch(segment, slot, is_last));
     if (!patch || mutant("wal.ignores_parity")) continue;
     if (patch->bytes.empty()) break;
     ASSIGN_OR_RETURN(const bool is_outdated, changes_valid_record(segment, *patch));
@@ -239,10 +255,10 @@ absl::StatusOr<std::optional<ParityWriter>> ParityWriter::resume(env::File& segm
   ASSIGN_OR_RETURN(const std::optional<std::string> metadata, metadata_if_slots(segment));
   if (!metadata || end < kSlotsEnd) return std::nullopt;
   ParityWriter writer;
-  writer.end_ = end;
-  writer.begin_ = writer.end_ / kBlockBytes * kBlockBytes;
-  writer.block_.resize(writer.end_ - writer.begin_);
-  RETURN_IF_ERROR(segment.read_at(writer.begin_, writer.block_.data(), writer.block_.size()).status());
+  writer.begin_ = writer.end_ = std::max(kSlotsEnd, (end - 1) / kBlockBytes * kBlockBytes);
+  std::string last_block(end - writer.begin_, '\0');
+  RETURN_IF_ERROR(segment.read_at(writer.begin_, last_block.data(), last_block.size()).status());
+  writer.add(last_block);
   // It replaces the older slot, unless the newer one is for a batch that was dropped.
   ASSIGN_OR_RETURN(const std::vector<Slot> slots, read_slots(segment));
   if (!slots.empty()) writer.next_slot_ = slots.front().number + (slots.front().end > writer.end_ ? 0 : 1);
@@ -305,7 +321,7 @@ absl::StatusOr<bool> has_whole_last_batch(env::FileSystem& files, const std::str
   ASSIGN_OR_RETURN(const auto tail, files.open(directory + "/" + names.back().text(), env::OpenMode::read));
   ASSIGN_OR_RETURN(const std::vector<Slot> slots, read_slots(*tail));
   if (slots.empty()) return true;
-  ASSIGN_OR_RETURN(const std::optional<Patch> patch, find_patch(*tail, slots.front()));
+  ASSIGN_OR_RETURN(const std::optional<Patch> patch, find_patch(*tail, slots.front(), /*is_last=*/true));
   return patch.has_value();
 }
 

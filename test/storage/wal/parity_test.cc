@@ -122,6 +122,35 @@ TEST_F(ParityTest, CoversABatchWhoseSlotACrashHasLost) {
   expect_last_block_restored();
 }
 
+TEST_F(ParityTest, CoversALastBlockThatIsFull) {
+  bool has_ended_at_boundary = false;
+  for (size_t bytes = 3600; bytes < 4096 && !HasFailure(); bytes += 8) {
+    wal_.reset();
+    disk_.wipe();
+    entries_.clear();
+    wal_ = *Wal::create(test_.world, options_, "/wal", "metadata");
+    save(bytes);
+    reopen(options_);
+    reopen(options_);
+    has_ended_at_boundary = has_ended_at_boundary || wal_->tail_offset() % kBlockBytes == 0;
+    expect_last_block_restored();
+  }
+  EXPECT_TRUE(has_ended_at_boundary);
+}
+
+TEST_F(ParityTest, AnOlderSlotKeepsTheLaterBatch) {
+  save(2000);
+  save(100);
+  int intact = 0;
+  for (const uint64_t slot : {kBlockBytes, 3 * kBlockBytes}) {
+    const auto copy = after_reboot();
+    copy->overwrite(tail(), slot, std::string(kSectorBytes, 'x'));
+    copy->overwrite(tail(), kSlotsEnd + kSectorBytes, std::string(kSectorBytes, 'x'));
+    intact += read_entries(TestWorld(*copy).world, "/wal", {}).value() == entries_ ? 1 : 0;
+  }
+  EXPECT_EQ(intact, 2);
+}
+
 TEST_F(ParityTest, BeginsASegmentAfterOneFromEtcd) {
   wal_.reset();
   ASSERT_TRUE(disk_.remove_all("/wal").ok());
