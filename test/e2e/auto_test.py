@@ -53,8 +53,8 @@ class Auto(AutoCase):
 
         def damage_log():
             with open(glob.glob(third.data_dir + "/member/wal/*.wal")[0], "r+b") as log:
-                log.seek(200)
-                log.write(b"damage")
+                log.seek(4096)
+                log.write(b"damage" * 3000)  # the parity, and the first records after it
 
         def restore_older_copy():
             shutil.copytree(third.data_dir, third.data_dir + ".copy")
@@ -172,7 +172,9 @@ class Auto(AutoCase):
         forced.stop()
         put(second, "key", "value")
         before = voters_of(second)
-        forced.start("--force-new-cluster")
+        second.pause(), third.pause()  # a majority that responds would prevent it
+        forced.start("--force-new-cluster").wait_until_said("forcing restart member")
+        second.resume(), third.resume()
         for member in (second, third):
             harness_wait(lambda: member.has_said("has had a quorum since"), TIMEOUT, member.log)
         # They don't give in while they have none.

@@ -123,7 +123,9 @@ class Restore(BackupCase):
         member.put("k", "old")
         old, old_hash = self.wait_for_backup(member)["timeline"], member.hash_kv()
         destroy(cluster)
-        member.start().wait_ready().put("k", "new")
+        member.start().wait_until_said("holdfastutl start-over")
+        self.run_tool(harness.UTL, "start-over", member.data_dir)
+        member.wait_ready().put("k", "new")
         member.wait_until_said("belongs to another cluster")
         ctl = harness.CTL, "--endpoints", member.url, "backup"
         self.assertIn("but the cluster has", self.run_tool(*ctl, "verify", *self.access, status=1))

@@ -96,8 +96,8 @@ class Recover(unittest.TestCase):
         # A backup doesn't stand in for the newer directory of its member.
         self.assertNotIn("nothing is lost", advice(leader.data_dir, leader.data_dir + ".copy", copies[0]))
         with open(glob.glob(leader.data_dir + "/member/wal/*.wal")[0], "r+b") as log:
-            log.seek(200)
-            log.write(b"damage")
+            log.seek(4096)
+            log.write(b"damage" * 3000)  # the parity, and the first records after it
         self.assertIn("missing or corrupt", advice(leader.data_dir, leader.data_dir + ".copy", copies[0]))
 
     def test_a_script_does_not_give_up_committed_entries(self):

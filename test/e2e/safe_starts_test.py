@@ -120,7 +120,6 @@ class MissingVolumes(BackupCase):
             self.assertIn(WAITS, check(first))
             for member in first.start(), second.start():
                 member.wait_until_said("its backup shows that the cluster has existed")
-            os.makedirs(first.data_dir, exist_ok=True)
             self.run_tool(harness.UTL, "start-over", first.data_dir)
             self.assertEqual(second.wait_ready().get("key"), "")
             self.assertFalse(os.path.exists(first.data_dir + "/start-over"))
@@ -134,7 +133,7 @@ class MissingVolumes(BackupCase):
         harness_wait((self.folder / "founded").exists)
         self.lose_volumes(cluster)
         member.start().wait_until_said(WAITS)
-        os.rename(member.data_dir + ".unmounted", member.data_dir)
+        os.rename(member.data_dir + ".unmounted/member", member.data_dir + "/member")
         self.assertEqual(member.wait_ready().get("key"), "value")
 
     def test_a_member_without_the_record_cant_lead_the_others_into_an_empty_cluster(self):

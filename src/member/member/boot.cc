@@ -189,6 +189,8 @@ absl::Status Boot::check_founding_records() {
     next_founding_check_ = parts_.executor.now() + kFoundingCheckInterval;
   }
   ASSIGN_OR_RETURN(const bool has_wal, wal::exists(files, config_.wal_path()));
+  // `start-over` needs the directory, which must belong to the member's user.
+  if (!founding_objection_.ok()) RETURN_IF_ERROR(files.create_directories(config_.data_dir));
   if (has_wal)
     parts_.environment.process.restart(
         fmt::format("{} has appeared, as after a late mount; restarting", config_.wal_path()));

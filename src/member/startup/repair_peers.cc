@@ -230,7 +230,10 @@ std::set<std::string> urls_of_others(const membership::InitialCluster& list, con
 absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   ASSIGN_OR_RETURN(LocalData local, read_files(environment, config, /*has_witnesses=*/true));
   // A separate WAL may be older because its volume isn't mounted.
-  const bool is_alone = local.peer_urls.empty() && local.summary.voters == std::set{local.self.node_id};
+  const bool is_alone =
+      !local.members.empty() && std::ranges::all_of(local.members, [&](const membership::MemberRecord& each) {
+        return each.id == local.self.node_id;
+      });
   if (!is_alone || local.log.end <= wal::LogEnd::torn || !config.wal_dir.empty()) return local;
   // A copy reads the slots of a segment before its records, so it has the last batch that they describe.
   ASSIGN_OR_RETURN(const bool is_whole, wal::has_whole_last_batch(environment.files, config.wal_path()));

@@ -83,9 +83,9 @@ TEST_F(SettingsWatchTest, ReportsAConfigurationThatWouldNotStart) {
   EXPECT_THAT(findings(), ElementsAre(Pair("restart-needed", Severity::warning)));
 }
 
-TEST_F(SettingsWatchTest, AForcedStartIsCriticalIfItWouldRemoveMembers) {
+TEST_F(SettingsWatchTest, AForcedStartIsAWarningIfItWouldRemoveMembers) {
   restart_would_have({"--force-new-cluster"});
-  EXPECT_THAT(findings(3), ElementsAre(Pair("one-off-flag", Severity::critical)));
+  EXPECT_THAT(findings(3), ElementsAre(Pair("one-off-flag", Severity::warning)));
   EXPECT_THAT(findings(1), ElementsAre(Pair("one-off-flag", Severity::note)));
 }
 
