@@ -110,7 +110,7 @@ class WaitingEndpoints final : public http::HttpHandler {
  public:
   // `auditor` may be null.
   WaitingEndpoints(http::HttpOptions options, MemberGate& gate, api::Auditor* auditor)
-      : options_(options), gate_(gate), auditor_(auditor) {
+      : options_(std::move(options)), gate_(gate), auditor_(auditor) {
     options_.keep_alive = false;  // the next request may be for the member
   }
   // Both may be null, and must outlive the listeners.

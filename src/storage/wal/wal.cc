@@ -367,8 +367,8 @@ absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decod
     ASSIGN_OR_RETURN(parity_, ParityWriter::resume(tail, written_));
   }
   // The member may acknowledge the last batch without writing again, although a crash has come before its slot.
+  if (parity_) RETURN_IF_ERROR(begin_writing());
   if (parity_) {
-    RETURN_IF_ERROR(begin_writing());
     // A full disk may refuse even to overwrite, and a member must still start.
     if (absl::Status s = parity_->end_batch(tail, sync_point_); !s.ok() && !absl::IsResourceExhausted(s)) return s;
   }
