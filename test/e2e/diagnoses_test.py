@@ -62,7 +62,9 @@ class Diagnoses(MonitorCase):
         (store / "manifest").mkdir()
         # Opening a pipe blocks, like a network file system whose server is gone.
         os.mkfifo(store / f"manifest/{1:012}-{0:016}-{0:016}")
-        first = self.single(f"--backup-url={store}", "--backup-unencrypted", "--backup-interval=1s")
+        first = self.single()
+        first.stop()
+        first.start(f"--backup-url={store}", "--backup-unencrypted", "--backup-interval=1s").wait_ready()
         self.expect(first, {"backup-old": "behind"})
         first.process.terminate()
         self.eventually(first.running, lambda is_running: not is_running)

@@ -295,15 +295,14 @@ class Misconfiguration(FindingsCase):
         yield key.write_text(text[::-1])
         key.write_text(text)
 
-    @fault("peer-url-differs")
     def test_tls_without_member_update(self):
         self.start()
-        self.observer, self.victim.scheme = self.victim, "https"  # its peers can't ask it
+        self.victim.scheme = "https"  # its peers can't call it back, so it serves no clients
         self.restart("--peer-auto-tls")
-        yield self.victim.wait_ready()
+        self.eventually(lambda: in_log(self.victim), lambda ids: "peer-url-differs" in ids)
         self.victim.scheme = "http"
         self.restart()
-        self.victim.wait_ready()
+        self.assertNotIn("peer-url-differs", in_log(self.victim.wait_ready()))
 
     @fault("one-off-flag", "no-fsync")
     def test_flag_left_in_place(self):
@@ -350,16 +349,16 @@ class HostsStoresAndClients(FindingsCase):
     def test_hanging_object_store(self):
         store = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         self.enterContext(mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID="id", AWS_SECRET_ACCESS_KEY="secret"))
-        self.observer = self.victim = self.single(f"--backup-url=s3://bucket/a?endpoint=http://127.0.0.1:{store.getsockname()[1]}",
-                                                  "--backup-unencrypted", "--backup-interval=1s")
-        yield
+        self.observer = self.victim = self.single()
+        self.restart(f"--backup-url=s3://bucket/a?endpoint=http://127.0.0.1:{store.getsockname()[1]}", "--backup-unencrypted", "--backup-interval=1s")
+        yield self.victim.wait_ready()
         self.restart(*self.backup_flags())
         self.victim.wait_ready()
 
     @fault("backup-fails")
     def test_staging_uses_productions_backup(self):
         self.wait_until_restorable(self.single(*self.backup_flags()))
-        self.observer = self.victim = self.single(*self.backup_flags())
+        self.observer = self.victim = self.single(*self.backup_flags(), "--initial-cluster-token=staging")
         yield
         self.restart(*self.backup_flags("staging"))
         self.victim.wait_ready()

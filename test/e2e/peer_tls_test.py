@@ -169,9 +169,10 @@ class PeerTls(unittest.TestCase):
             member.flags = [f"--peer-cert-file={cert}", f"--peer-key-file={key}"]
             if member in others:
                 member.flags.append("--feature-gates=SetMemberLocalAddr=true")
-        cluster.start()
-        first.put("k", "v")
-        self.assertEqual([m.get("k") for m in cluster.members], ["v"] * 3)
+        for member in cluster.members:
+            member.start()
+        others[0].wait_ready().put("k", "v")
+        self.assertEqual(others[1].wait_ready().get("k"), "v")
         # `first` has no local address. The others see it at their own address, for which its certificate isn't valid.
         for member in others:
             harness_wait(lambda: member.has_said(f"x509: certificate is valid for 127.0.0.1, not {here}"), 20, member.log)

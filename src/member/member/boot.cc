@@ -182,6 +182,11 @@ env::Async<absl::Status> Boot::inspect() {
 absl::Status Boot::check_founding_records() {
   env::FileSystem& files = parts_.environment.files;
   if (parts_.executor.now() >= next_founding_check_) {  // a store charges for each request
+    if (constexpr char kStep[] = "checking whether the backup belongs to an earlier cluster";
+        parts_.backup && founding_objection_.ok()) {
+      parts_.on_progress(kStep);
+      parts_.environment.log.info(kStep);
+    }
     founding_objection_ = check_may_bootstrap({.files = files,
                                                .config = config_,
                                                .backup = parts_.backup ? &parts_.backup->bulk.store : nullptr,
