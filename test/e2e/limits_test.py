@@ -211,6 +211,7 @@ class Limits(unittest.TestCase):
         harness_wait(lambda: found() == list(sizes), 20, lambda: f"{found()}\n{self.server.log()}")
 
     def test_the_host_with_most_bytes_of_snapshots_loses_them(self):
+        self.enterContext(stand_in.etcd_learner(self.server))
         small = self.begin_snapshot(100, 1 << 30, "127.0.0.3")
         small.sendall(bytes(MEGABYTE))
         large = self.begin_snapshot(101, 1 << 30)
@@ -225,12 +226,14 @@ class Limits(unittest.TestCase):
         self.assertEqual(self.actions("received-snapshots"), 2)
 
     def test_few_snapshots_arrive_at_once(self):
+        self.enterContext(stand_in.etcd_learner(self.server))
         self.begin_snapshot(99, 1 << 30, "127.0.0.3").sendall(bytes(MEGABYTE))
         for index in range(100, 120):
             self.begin_snapshot(index, 1 << 30).sendall(b"x")
         self.wait_for_snapshot_files(*[1] * 15, MEGABYTE)
 
     def test_snapshots_that_raft_ignores_are_deleted(self):
+        self.enterContext(stand_in.etcd_learner(self.server))
         backup = pathlib.Path(self.server.folder, "backup")
         self.server.etcdctl("snapshot", "save", str(backup))
         database = backup.read_bytes()[:-32]  # without the digest

@@ -45,6 +45,7 @@ void add_others(const membership::InitialCluster& list, const std::string& own_n
 void MemberGate::use(std::function<cluster::MemberStatus()> describe) {
   const MutexLock lock(mutex_);
   describe_ = std::move(describe);
+  described_until_ = {};
 }
 
 void MemberGate::stop() {
@@ -75,9 +76,8 @@ std::set<std::string> MemberGate::own_urls_to_trust() const {
 }
 
 void MemberGate::update_witnesses() {
-  if (thread_.now() >= described_until_) {
-    const MutexLock lock(mutex_);
-    if (describe_) self_ = describe_();
+  if (const MutexLock lock(mutex_); describe_ && thread_.now() >= described_until_) {
+    self_ = describe_();
     described_until_ = thread_.now() + kAskPause;
   }
   trusted_ = own_urls_to_trust();

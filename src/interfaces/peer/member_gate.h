@@ -80,8 +80,8 @@ class MemberGate {
   const cluster::MemberConfig& config_;
   Mutex mutex_;
   std::function<cluster::MemberStatus()> describe_ ABSL_GUARDED_BY(mutex_);
+  env::Instant described_until_ ABSL_GUARDED_BY(mutex_);
   cluster::MemberStatus self_;
-  env::Instant described_until_;
   std::set<std::string> trusted_;
   std::map<std::string, Witness> witnesses_;  // by URL; one that isn't in trusted_ only finishes its request
   std::deque<Waiter> waiters_;

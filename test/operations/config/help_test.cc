@@ -26,7 +26,7 @@ TEST(FlagTable, NamesAndFileKeysAreUnique) {
 
 // F-001..F-104: etcd 3.7.4 has 112 flags apart from version, help and the ignored ones. The others are Holdfast's own.
 TEST(FlagTable, HasEveryFlagOfEtcd) {
-  EXPECT_EQ(flag_table().size(), 112u + 30 + std::size(limits::kLimitTable));
+  EXPECT_EQ(flag_table().size(), 112u + 31 + std::size(limits::kLimitTable));
   EXPECT_EQ(ignored_flags().size(), 15u);
 }
 

@@ -62,12 +62,13 @@ TEST_F(StartCheckTest, WarnsAboutAWeakBackupKey) {
   EXPECT_THAT(output, HasSubstr("has no backup yet"));
 }
 
-TEST_F(StartCheckTest, ABackupThatNeedsAnImportIsAProblemOnlyForARestore) {
+TEST_F(StartCheckTest, ABackupThatNeedsAnImportIsAProblemOnlyForAnEmptyMember) {
   std::filesystem::create_directories(directory.file("backup/abc-1/snapshots"));
   directory.write("backup/abc-1/snapshots/000000000000", "");
   const std::string url = "--backup-url=file://" + directory.file("backup");
-  EXPECT_EQ(check({url, "--backup-unencrypted"}), 0) << output;
+  EXPECT_EQ(check({url, "--backup-unencrypted"}), 1) << output;
   EXPECT_THAT(output, testing::ContainsRegex("warning  backup: [^\n]*holdfastutl backup import"));
+  EXPECT_THAT(output, testing::ContainsRegex("PROBLEM  cluster: a start would wait[^\n]*holdfastutl start-over"));
   EXPECT_EQ(check({url, "--backup-unencrypted", "--initial-cluster-state=auto",
                    "--listen-peer-urls=unix://" + directory.file("peers"), "--restore-from-backup=if-any"}),
             1);
