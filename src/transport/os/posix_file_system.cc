@@ -88,9 +88,14 @@ class PosixFile final : public env::File {
   }
 
   absl::Status write_at(uint64_t offset, std::string_view data) override {
+    // Linux caches a large write in large folios, and each later sync of a few bytes handles a whole one. The head of
+    // a WAL segment is rewritten for every batch, so it goes into single pages.
+    constexpr uint64_t kHeadBytes = 20 << 10, kPageBytes = 4096;
     while (!data.empty()) {
+      const size_t size =
+          offset < kHeadBytes ? std::min<size_t>(data.size(), kPageBytes - offset % kPageBytes) : data.size();
       const ssize_t n =
-          repeat_interrupted([&] { return ::pwrite(fd_, data.data(), data.size(), static_cast<off_t>(offset)); });
+          repeat_interrupted([&] { return ::pwrite(fd_, data.data(), size, static_cast<off_t>(offset)); });
       if (n < 0) return errno_status(errno, "write", path_);
       data.remove_prefix(static_cast<size_t>(n));
       offset += static_cast<uint64_t>(n);
